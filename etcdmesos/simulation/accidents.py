@@ -1,8 +1,7 @@
-"""What can go wrong in any virtual world: with its machines, its network and its programs.
+"""The faults of machines, networks and programs that apply to any simulated world.
 
-A fault is a small frozen value that says whether it can happen now, and lets it happen.  `pick`
-chooses among the targets there are, `seconds` is how long it lasts where it ends by itself; both
-mean something in any world, so a fault can be replayed, and shrunk, as it is written.
+A fault is a small frozen value.  `pick` chooses its target, and `seconds` is its duration if it
+ends by itself.  Both are valid in any world, so a fault can be replayed and shrunk as written.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import Any, ClassVar, TypeVar
 
 from attrs import frozen
 
-from etcdmesos.simulation.engine.network import Message
+from etcdmesos.simulation.engine.network import Message, Network
 
 __all__ = ["ACCIDENTS", "Fault", "chosen"]
 
@@ -31,16 +30,16 @@ class Fault:
         cls.name = cls.__name__
 
     def available(self, world: Any) -> bool:
-        """Whether it can happen now: there is something to break, and it is not broken yet."""
+        """Return whether the fault is possible now, because it has a target that still works."""
         raise NotImplementedError
 
     def inject(self, world: Any) -> None:
-        """Let it happen."""
+        """Cause the fault."""
         raise NotImplementedError
 
 
 def chosen(targets: Sequence[T], pick: int) -> T:
-    """One of the targets."""
+    """Return the target that `pick` selects.  Any integer is a valid `pick`."""
     return targets[pick % len(targets)]
 
 
@@ -65,13 +64,17 @@ class CutOff(Fault):
         return len(world.hosts.all()) > 1
 
     def inject(self, world: Any) -> None:
-        network, name = world.network, chosen(world.hosts.all(), self.pick // 3).name
+        network: Network = world.network
+        name = chosen(world.hosts.all(), self.pick // 3).name
         others = [other for other in network.parties if other != name]
-        ways = {0: [(name, o) for o in others], 1: [(o, name) for o in others]}
-        cut = ways.get(self.pick % 3, [*ways[0], *ways[1]])
-        for way in cut:
-            network.cut(*way, one_way=True)
-        world.undo_after(self.seconds, lambda: [network.heal(*w, one_way=True) for w in cut])
+        outgoing = [(name, other) for other in others]
+        incoming = [(other, name) for other in others]
+        links = chosen((outgoing, incoming, outgoing + incoming), self.pick)
+        for link in links:
+            network.cut(*link, one_way=True)
+        world.undo_after(
+            self.seconds, lambda: [network.heal(*link, one_way=True) for link in links]
+        )
 
 
 @frozen(kw_only=True)
@@ -85,6 +88,7 @@ class MessagesLost(Fault):
         random = world.random
 
         def fate(_message: Message, _source: str, _target: str) -> float | None:
+            """Drop 30 % of the messages, and delay another 30 % by 3 to 6 seconds."""
             drawn = random.random()
             return None if drawn < 0.3 else 10 * drawn if drawn < 0.6 else 0.0
 
@@ -100,29 +104,29 @@ class DiskFull(Fault):
         return any(not host.disk.full for host in world.hosts.all())
 
     def inject(self, world: Any) -> None:
-        disk = chosen([h.disk for h in world.hosts.all() if not h.disk.full], self.pick)
+        disk = chosen([host.disk for host in world.hosts.all() if not host.disk.full], self.pick)
         disk.full = True
         world.undo_after(self.seconds, lambda: setattr(disk, "full", False))
 
 
 @frozen(kw_only=True)
-class _OfProgram(Fault):
+class _ProgramFault(Fault):
     """Base of the faults that hit a running program."""
 
     def available(self, world: Any) -> bool:
-        return any(one.running and not one.paused for one in world.programs)
+        return any(program.running and not program.paused for program in world.programs)
 
     def inject(self, world: Any) -> None:
-        running = [one for one in world.programs if one.running and not one.paused]
+        running = [program for program in world.programs if program.running and not program.paused]
         self.hit(world, chosen(running, self.pick), self.pick // len(running))
 
     def hit(self, world: Any, program: Any, pick: int) -> None:
-        """Let it happen to `program`."""
+        """Apply the fault to `program`."""
         raise NotImplementedError
 
 
 @frozen(kw_only=True)
-class Killed(_OfProgram):
+class Killed(_ProgramFault):
     """SIGKILL; its supervisor starts it again."""
 
     def hit(self, _world: Any, program: Any, _pick: int) -> None:
@@ -130,7 +134,7 @@ class Killed(_OfProgram):
 
 
 @frozen(kw_only=True)
-class Paused(_OfProgram):
+class Paused(_ProgramFault):
     """SIGSTOP and, later, SIGCONT.  The process sees time jump, and gets all queued events at
     once."""
 
@@ -140,27 +144,29 @@ class Paused(_OfProgram):
 
 
 @frozen(kw_only=True)
-class CrashesAtCommand(_OfProgram):
+class CrashesAtCommand(_ProgramFault):
     """The program crashes before the n-th command from now: after a save, or between two
     commands."""
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
-        left = pick % 7
+        commands_left = pick % 7
 
-        def due(_command: object) -> bool:
-            nonlocal left
-            left -= 1
-            return left < 0
+        def should_crash(_command: object) -> bool:
+            nonlocal commands_left
+            commands_left -= 1
+            return commands_left < 0
 
-        program.crash_before(due)
+        program.crash_before(should_crash)
 
 
 @frozen(kw_only=True)
-class CrashesAtSave(_OfProgram):
+class CrashesAtSave(_ProgramFault):
     """The program crashes just before or during the n-th save from now."""
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
-        program.crash_at_save(1 + pick // 2 % 4, None if pick % 2 else pick // 8 % 3 / 1000)
+        save_number = 1 + pick // 2 % 4
+        seconds_into_save = None if pick % 2 else pick // 8 % 3 / 1000
+        program.crash_at_save(save_number, seconds_into_save)
 
 
 ACCIDENTS = (
@@ -173,4 +179,4 @@ ACCIDENTS = (
     CrashesAtCommand,
     CrashesAtSave,
 )
-"""Those that every world knows."""
+"""The default faults of a Trial."""

@@ -46,26 +46,27 @@ _POSITIVE = ("probe_interval", "ping_timeout", "write_pause", "fault_pause", "fa
 
 @frozen
 class Cores:
-    """The cores under test: the real ones, or one with a planted bug, or somebody else's."""
+    """The controller code under test: the real code, a variant with a planted bug, or your own."""
 
     start: Callable[[Settings], Model]
     step: Callable[[Model, Event, float], Step[Model, Record]]
     executor_step: Callable[[ExecutorModel, Event, float], Step[ExecutorModel, ExecutorRecord]]
     executor_start: Callable[..., ExecutorModel]
     etcd_client: type[EtcdClient] = EtcdClient
-    """What the scheduler asks etcd through."""
+    """The class of the scheduler's etcd client."""
     following: type[Following] = Following
-    """What carries out the commands of the change log's follower."""
+    """The class that carries out the commands of the change log's follower."""
     checked: Callable[..., BackupChecked | BackupDamaged] = checked
-    """What finds the backup or moment to restore."""
+    """The function that finds and verifies the backup or point in time to restore."""
     finder: type[Finder] = Finder
     """The proxy's locator."""
 
 
 @cache
 def real_cores() -> Cores:
-    """The cores as they are shipped.  They hold no state, so all worlds may share them."""
-    cluster, executor = Controller(), ExecutorController()
+    """Return the unmodified controllers.  They hold no state, so all worlds may share them."""
+    cluster = Controller()
+    executor = ExecutorController()
     return Cores(cluster.start, cluster.step, executor.step, executor.start)
 
 
@@ -204,11 +205,11 @@ class Options(Course):
         return settings if self.config else _test_settings(self, settings)
 
     def agent_specs(self) -> tuple[AgentSpec, ...]:
-        """Return the resources and the place of each agent."""
+        """Return the resources, zone and attributes of each agent."""
         settings = self.settings()
-        return tuple(self._agent(settings, number) for number in range(self.agents))
+        return tuple(self._agent_spec(settings, number) for number in range(self.agents))
 
-    def _agent(self, settings: Settings, number: int) -> AgentSpec:
+    def _agent_spec(self, settings: Settings, number: int) -> AgentSpec:
         zone = zone_name(number % self.zones) if self.zones else ""
         if self.config:
             spec = agent_for(settings, zone)
@@ -268,7 +269,7 @@ def _test_config(options: Options) -> SchedulerConfig:
 
 
 def _test_settings(options: Options, settings: Settings) -> Settings:
-    """Set what no flag can, so that a short and cheap run reaches many states."""
+    """Override settings beyond what flags allow, so that a short run reaches many states."""
     tls, backups = settings.tls, settings.backups
     return evolve(
         settings,

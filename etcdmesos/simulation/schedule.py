@@ -1,8 +1,8 @@
-"""One schedule: a world from a seed, in two phases; in three where members have volumes.
+"""Runs one world from start to end.  Such a run is called a schedule.
 
-First everything may break, and the oracles judge whatever happens.  Then all faults end, and within
-a bounded time the cluster must be healthy, or wait for what only an operator can give, and say so.
-At last it is uninstalled, and nothing may be left.
+First, faults are injected while the oracles check what happens.  Then all faults stop.  Within a
+time limit, the cluster must become healthy, or report that it needs an operator.  Finally, a
+cluster with volumes is uninstalled, which must leave nothing behind.
 """
 
 from __future__ import annotations
@@ -34,24 +34,27 @@ __all__ = ["Outcome", "Report", "healthy", "judged", "run", "settle", "uninstall
 FIRST_HEALTHY_WITHIN = 60.0
 """How long the first phase waits for a healthy cluster before faults begin anyway."""
 SETTLES_WITHIN = 1500.0
-"""How long the second phase may take: a bootstrap given up (180 s) and tried again a few times,
-with the pauses in between (up to 120 s), and agents that are waited for (600 s)."""
+"""The time limit for recovery.
+
+It allows for a few abandoned bootstraps (180 s each), the pauses between them (up to 120 s), and
+the wait for missing agents (600 s).
+"""
 LOOKS_EVERY = 1.0
 UNINSTALLED_WITHIN = 600.0
 MOMENTS = 8
-"""How many the operator fetches at the end."""
+"""The number of past points in time that the operator fetches at the end of a run."""
 AT_REST_FOR = 4.0
-"""For so long what is found at rest must stay so."""
+"""A world counts as settled only if it is still settled after this time."""
 
 
 @frozen(kw_only=True)
 class Outcome:
-    """How one schedule went."""
+    """The result and the statistics of one run."""
 
     options: Options
     violation: str = ""
     oracle: str = ""
-    """Which oracle found it."""
+    """The name of the oracle that found the violation."""
     simulated_seconds: float
     steps: int
     faults: Mapping[str, int]
@@ -59,7 +62,7 @@ class Outcome:
     phases: Mapping[str, int]
     checks: Mapping[str, int]
     writes: int
-    """Acknowledged."""
+    """The number of acknowledged writes."""
 
     @property
     def oracles_not_run(self) -> list[str]:
@@ -68,7 +71,7 @@ class Outcome:
 
     @property
     def counts(self) -> bool:
-        """Whether it was a schedule worth counting for speed."""
+        """Whether this was a full run: it reached healthy, with at least 5 faults and 100 steps."""
         return (
             self.phases.get("healthy", 0) > 0
             and sum(self.faults.values()) >= 5
@@ -81,38 +84,41 @@ def run(
     cores: Cores | None = None,
     write: Callable[[str], object] | None = None,
 ) -> Outcome:
-    """Run the schedule of these options; `write` gets the trace."""
+    """Run the world that `options` describes.  `write` receives each line of the trace."""
     world = World(options, cores, write)
 
-    def story() -> None:
+    def scenario() -> None:
         world.start()
-        _break(world)
+        _inject_faults(world)
         settle(world)
-        _move_in(world)
-        durable = world.books.durable
+        _finish_migration(world)
+        record = world.books.durable
         if (
             world.initial_settings.volumes
-            and durable is not None
-            and durable.framework_id
-            and not uninstall_blocker(durable)
+            and record is not None
+            and record.framework_id
+            and not uninstall_blocker(record)
         ):
             uninstall(world)
 
-    return judged(world, story)
+    return judged(world, scenario)
 
 
-def judged(world: World, story: Callable[[], None]) -> Outcome:
-    """Let a story happen in a world, and say how it went."""
+def judged(world: World, scenario: Callable[[], None]) -> Outcome:
+    """Call `scenario`, which drives `world`, and return the outcome with any violation."""
     violation = oracle = ""
     try:
-        story()
-    except Violation as broken:
-        violation, oracle = str(broken), broken.oracle
+        scenario()
+    except Violation as error:
+        violation = str(error)
+        oracle = error.oracle
         world.say("violation", violation)
     except Runaway as error:
-        violation, oracle = f"{error}", "it_does_not_spin"
+        violation = f"{error}"
+        oracle = "it_does_not_spin"
     except ImpossibleWorld as error:
-        violation, oracle = f"bug in the simulation itself: {error}", "the_world_is_possible"
+        violation = f"bug in the simulation itself: {error}"
+        oracle = "the_world_is_possible"
     return Outcome(
         options=world.options,
         violation=violation,
@@ -127,8 +133,9 @@ def judged(world: World, story: Callable[[], None]) -> Outcome:
     )
 
 
-def _break(world: World) -> None:
-    """Phase one: whatever the options want happens."""
+def _inject_faults(world: World) -> None:
+    """Inject the initial faults, wait for a healthy cluster unless `early`, then inject the
+    rest."""
     for kind in (registered()[name] for name in world.options.faults):
         if kind.opens:
             world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))
@@ -138,23 +145,22 @@ def _break(world: World) -> None:
 
 
 def healthy(world: World) -> bool:
-    """Whether the scheduler says so."""
+    """Return whether the active scheduler reports a healthy cluster."""
     model = world.scheduler.model
     return model is not None and model.phase == "healthy"
 
 
 def settle(world: World, within: float = SETTLES_WITHIN) -> None:
-    """Phase two: end all faults and demand a good end `within` seconds.  Raises Violation."""
+    """Stop all faults, and require a valid final state `within` seconds.  Raises Violation."""
     world.heal()
     until = world.clock.now + within
     while world.clock.now < until:
-        if (model := world.scheduler.model) is not None and adoption_retry_blocker(
-            model
-        ) is not None:
+        model = world.scheduler.model
+        if model is not None and adoption_retry_blocker(model) is not None:
             world.operator.resume()
-        if _at_rest(world):
+        if _is_settled(world):
             world.run(AT_REST_FOR)
-            if _at_rest(world):
+            if _is_settled(world):
                 break
         world.run(LOOKS_EVERY)
     world.check()
@@ -165,18 +171,18 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
     world.see(settled)
     if (log := world.observer.log.at_rest()) is not None:
         world.see(log)
-        _fetch_moments(world)
+        _fetch_restore_points(world)
 
 
-def _fetch_moments(world: World) -> None:
-    """Have the oracles judge the end of the change log, and some moments of the past."""
+def _fetch_restore_points(world: World) -> None:
+    """Fetch the end of the change log and some past points in time, for the oracles to check."""
     world.operator.fetch()
     for _ in range(MOMENTS if world.books.acknowledged else 0):
         world.operator.fetch(world.operator.moment(world.observer.log.random.randrange(PICKS)))
 
 
-def _move_in(world: World) -> None:
-    """Have a cluster end whole: those with members outside can't be uninstalled."""
+def _finish_migration(world: World) -> None:
+    """Move a half-migrated cluster into Mesos, because external members block an uninstall."""
     model = world.scheduler.model
     if model is not None and model.phase == "healthy" and model.record.move is not None:
         assert world.outsiders is not None
@@ -186,8 +192,7 @@ def _move_in(world: World) -> None:
 
 
 def uninstall(world: World) -> None:
-    """Phase three: start schedulers to uninstall the cluster, and demand that nothing is left.
-    Raises Violation."""
+    """Uninstall the cluster, and require that nothing is left.  Raises Violation."""
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     until = world.clock.now + UNINSTALLED_WITHIN
     world.clock.run_while(lambda: world.books.durable is not None, until)
@@ -198,8 +203,11 @@ def uninstall(world: World) -> None:
     world.see(world.observer.uninstalled())
 
 
-def _at_rest(world: World) -> bool:
-    """Whether all is as it should be at the end; if it never is, the oracles say what is not."""
+def _is_settled(world: World) -> bool:
+    """Return whether the world has reached a valid final state.
+
+    If it never does, the oracles report what is wrong.
+    """
     model = world.scheduler.model
     if model is None:
         return False
@@ -209,37 +217,35 @@ def _at_rest(world: World) -> bool:
     if unfinished(settled, model) or unrepaired(settled, model):
         return False
     if settled.lost_majority and external_members(model.record):
-        return False  # the operator may declare them dead a moment after they have ended
+        return False  # the operator may declare them dead shortly after they have exited
     if settled.leaders != 1 or model.record.closure is not None:
         return False
     if (log := world.observer.log.at_rest()) is not None and unstored(world.books, log):
         return False
-    idle = all(
+    no_stray_tasks = all(
         model.record.member_of_task(task) or _only_keeps_data(model, task) for task in settled.alive
     )
-    return (model.store.rebuilding or idle) and not settled.unsaid
+    return (model.store.rebuilding or no_stray_tasks) and not settled.unsaid
 
 
 def _only_keeps_data(model: Model, task_id: str) -> bool:
-    """Whether this is the task of a former member whose data is measured, and backed up."""
+    """Return whether the task only keeps a former member's data beside a healthy cluster.
+
+    The data's revision must be known, and the data must be backed up if backups are enabled.
+    """
     leftover = model.record.leftover_of_task(task_id)
     if leftover is None or leftover.released or not leftover.revision:
         return False
     return model.phase == "healthy" and (model.settings.backups is None or bool(leftover.backup))
 
 
-# The summary of many schedules: what was simulated, what was visited, what was checked, how fast.
-#
-# Counts and text only; nothing is run here.
-
-
 @define
 class Report:
-    """What came of the schedules so far."""
+    """The totals of many runs: their faults, phases, checks and speed."""
 
     schedules: int = 0
     counted: int = 0
-    """Those that were healthy once, with at least 5 faults and 100 steps."""
+    """The number of runs that reached healthy, with at least 5 faults and 100 steps."""
     simulated_seconds: float = 0.0
     steps: int = 0
     writes: int = 0
@@ -250,7 +256,7 @@ class Report:
     faults_skipped: Counter[str] = field(factory=Counter)
 
     def add(self, outcome: Outcome) -> None:
-        """Count one more."""
+        """Add one run to the totals."""
         self.schedules += 1
         self.counted += outcome.counts
         self.simulated_seconds += outcome.simulated_seconds
@@ -267,17 +273,19 @@ class Report:
         """Return the summary of a run that took `seconds`, with or without the long counters."""
         days = self.simulated_seconds / 86400
         full = f"{self.counted} of them full (reached healthy, at least 5 faults and 100 steps)"
-        done = f"{self.steps:,} steps, {self.writes:,} acknowledged writes"
-        times = f"{self.simulated_seconds / seconds:,.0f} times real time, in {seconds:.1f} s"
+        work = f"{self.steps:,} steps, {self.writes:,} acknowledged writes"
+        speed = f"{self.simulated_seconds / seconds:,.0f} times real time, in {seconds:.1f} s"
         lines = [
             f"schedules   {self.schedules}, {full}",
-            f"simulated   {self.simulated_seconds:,.0f} s ({days:.1f} days), {done}",
-            f"rate        {self.schedules / seconds:.1f} schedules/s, {times}",
+            f"simulated   {self.simulated_seconds:,.0f} s ({days:.1f} days), {work}",
+            f"rate        {self.schedules / seconds:.1f} schedules/s, {speed}",
         ]
         unchecked = not_run(self.checks)
         if counters:
-            lines += _table("faults", self.faults) + _table("skipped", self.faults_skipped)
-            lines += _table("phases", self.phases) + _table("checks", self.checks)
+            lines += _format_counts("faults", self.faults) + _format_counts(
+                "skipped", self.faults_skipped
+            )
+            lines += _format_counts("phases", self.phases) + _format_counts("checks", self.checks)
             lines += [f"not checked {', '.join(unchecked)}"] if unchecked else []
         else:
             lines += [
@@ -289,14 +297,15 @@ class Report:
         return "\n".join(lines)
 
 
-def _table(title: str, counts: Mapping[str, int]) -> list[str]:
-    """The counts in columns, most frequent first."""
+def _format_counts(title: str, counts: Mapping[str, int]) -> list[str]:
+    """Return the nonzero counts as wrapped lines after `title`, highest first."""
     entries = [
         f"{name} {count:,}"
         for name, count in sorted(counts.items(), key=lambda item: (-item[1], item[0]))
         if count
     ]
-    lines, line = [], ""
+    lines = []
+    line = ""
     for entry in entries:
         if line and len(line) + len(entry) > 84:
             lines.append(line)

@@ -1,4 +1,9 @@
-"""Each seed draws its own world of the scheduler, and its own mix of the faults in it."""
+"""Generates a world's options and its mix of faults from a seed.
+
+Each feature has its own random generator, so adding a feature does not change a seed's other
+choices.  Tests rely on that to replay recorded seeds.  A constant named `..._SHARE` is a fraction
+of all worlds, unless its description says otherwise.
+"""
 
 from __future__ import annotations
 
@@ -16,82 +21,84 @@ from etcdmesos.simulation.options import Options
 __all__ = ["draw"]
 
 SIZES = ((1, 1), (3, 6), (5, 2), (7, 1))
-"""(cluster size, how often)."""
+"""Pairs of a cluster size and its relative weight."""
 VERSIONS = ("3.4.23", "3.5.30")
 UNHURRIED = 1 / 2
-"""Of a pause.  The longer a world's story, the more seldom members are probed, agents pinged
-and (twice as often) keys written, so that no seed costs much more than another."""
+"""The shortest probe interval, as a fraction of the pause between faults.  Longer runs have less
+frequent probes, agent pings and writes, so that no seed costs much more than another."""
 ELECTED = 0.7
-"""How many worlds have two schedulers and an election."""
+"""Worlds with two schedulers and an election."""
 SESSION_MOST = 40.0
-"""Seconds; servers accept no more of a client (20 ticks of 2 s)."""
+"""The longest session timeout that ZooKeeper accepts: 20 ticks of 2 s."""
 LOSING = 0.5
-"""How many worlds have faults that take the quorum away."""
-AUTOMATIC, OPERATED = 0.8, 0.85
-"""How many reseed by themselves, and have an operator who answers."""
+"""Worlds with faults that cause quorum loss."""
+AUTOMATIC = 0.8
+OPERATED = 0.85
+"""Worlds with an operator who requests a reseed when one is needed."""
 LATE_ORDERS = 0.1
-"""How many have orders that come after those of a later scheduler."""
+"""Worlds in which a scheduler's commands can arrive after those of its successor."""
 OVERTAKEN = recoveries.OrderOvertaken.__name__
 EVERYBODY = recoveries.EverybodyKilled.__name__
 ZONED = 0.25
-"""How many worlds have zones."""
 BACKED_UP = 0.3
-"""How many worlds take backups."""
 KEPT = 0.5
-"""In how many worlds agents keep the sandboxes of executors that ended."""
+"""Worlds in which agents keep the sandboxes of executors that have exited."""
 WITH_USERS = 0.25
-"""How many worlds have etcds whose users are switched on and off."""
-PAUSED = 0.25
-"""How many have an operator who pauses the scheduler, resizes the cluster and replaces members."""
+"""Worlds in which etcd's authentication is enabled and disabled."""
 WITH_TLS = 0.5
-"""How many of these have members with certificates; and of the others, a tenth of that."""
+"""The share of the worlds with authentication that use TLS.  For others, it is a tenth."""
+PAUSED = 0.25
+"""Worlds in which an operator pauses the scheduler, resizes the cluster and replaces members."""
 HIDDEN = 0.5
-"""In how many worlds with a namesake the master hides it."""
+"""The probability that the master hides another framework of the same name."""
 MOVED = 0.08
-"""How many take in a cluster that runs outside."""
+"""Worlds that adopt an external cluster."""
 VANISHING = 0.1
-"""How many have machines of schedulers and masters that vanish without a word."""
+"""Worlds in which schedulers and masters vanish without closing their connections."""
 FULL_DISKS = 0.1
-"""How many have disks that fill up, and logs that replay slowly."""
+"""Worlds with disks that fill up, and logs that replay slowly."""
 MAINTAINED = 0.1
-"""How many have machines that go down for maintenance, with all that Mesos makes of it."""
+"""Worlds with machines on Mesos's maintenance schedule."""
 ON_VOLUMES = 0.15
-"""How many have members with persistent volumes."""
 VOLUME_SIZES = (1024.0, 4096.0)
-"""MiB.  Where members have agents of their own, those have room for only one of the larger."""
+"""With one member per agent, an agent has space for only one volume of the larger size."""
 FORGETFUL = 0.1
-"""In how many worlds the record is lost or rolled back."""
+"""Worlds in which the record is lost or rolled back."""
 WITH_OUTAGES = 0.12
-"""How many have long outages and staggered power cuts."""
-COMPARED, DAMAGED = 0.35, 0.5
-"""How many compare the members' data, and in how many of these a member's data changes."""
-LOGGED, SMALL_MEMORY = 0.8, 0.3
-"""How many of the worlds with backups have a change log, and how many of those keep little of it in
-memory."""
+"""Worlds with long outages and staggered power cuts."""
+COMPARED = 0.35
+"""Worlds that compare the members' data."""
+DAMAGED = 0.5
+"""The share of the worlds with comparisons in which a member's data is corrupted."""
+LOGGED = 0.8
+"""The share of the worlds with backups that have a change log."""
+SMALL_MEMORY = 0.3
+"""The share of the worlds with a change log that keep little of it in memory."""
 REVISION_BYTES = 310
-"""What a simulated write takes there."""
+"""The memory that one simulated write takes in the change log."""
 FLAG_FORGOTTEN = 0.3
-"""In how many of the worlds with -adopt or -restore-from a scheduler's successor lacks the flag."""
+"""The share of the worlds with -adopt or -restore-from whose later scheduler lacks the flag."""
 SET_BACK = 0.3
-"""In how many of these the operator sets the living cluster back."""
-RESTORED, RESTORED_FROM = 0.6, 0.15
-"""In how many of these everything is lost now and then, and how many of those begin from a backup
-of an earlier cluster."""
+"""The share of the worlds with backups in which the operator restores over the running cluster."""
+RESTORED = 0.6
+"""The share of the worlds with backups that sometimes lose all members."""
+RESTORED_FROM = 0.15
+"""The share of the worlds with restores that start from an earlier cluster's backup."""
 DISASTROUS = 0.25
-"""This share of the worlds often loses a majority, all members or the record."""
+"""Worlds that often lose a majority, all members or the record."""
 LOSSES = ("MajorityKilled", EVERYBODY, "RecordLost", "RecordRolledBack")
-"""Those worlds draw from these faults, and from the group `disasters`."""
+"""The faults that count as disasters, in addition to the group `disasters`."""
 DISASTER_ODDS = 0.5
-"""They have this many disasters for each other fault."""
+"""A world with disasters has this many of them for each other fault."""
 PREPARED = 0.6
-"""This share of them has backups, and the same share has volumes."""
+"""The share of the worlds with disasters that have backups.  The same share has volumes."""
 PROXIED = 0.2
-"""This share of the short worlds has a proxy."""
+"""The share of the short worlds that have a proxy."""
 SHORT_PAUSE = 15.0
-"""A short world has at most so many seconds between faults.  A proxy checks each member every
-second, which would make the other worlds expensive."""
+"""A world is short if its mean pause between faults is at most this.  A proxy checks each member
+every second, which would make the other worlds expensive."""
 GRAY = 0.2
-"""This share of the short worlds has gray failures.  The other worlds probe too seldom."""
+"""The share of the short worlds that have gray failures.  The other worlds probe too seldom."""
 PROBE_JITTER = 0.25
 """The real scheduler's value.  Without it, every probe may hit a starved member's time slice."""
 
@@ -99,114 +106,121 @@ PROBE_JITTER = 0.25
 def draw(
     seed: int, faults: Collection[str] | None = None, cluster_size: int | None = None
 ) -> Options:
-    """The world of a seed, with some of these faults, by default of all.  `cluster_size` fixes that
-    one choice and leaves the others."""
+    """Generate the options for `seed`, with a random subset of `faults` (by default, of all).
+
+    `cluster_size` overrides the drawn size without shifting the other random choices.
+    """
     random = Random(f"swarm {seed}")  # noqa: S311 (nothing secret)
     kinds = registered()
     faults = kinds if faults is None else faults
     groups: dict[str, list[str]] = {kind.group: [] for kind in kinds.values()}
     for name in sorted(set(faults) - {OVERTAKEN}):
         groups[kinds[name].group].append(name)
-    sizes = [size for size, often in SIZES for _ in range(often)]
+    sizes = [size for size, weight in SIZES for _ in range(weight)]
     size = random.choice(sizes)
     size = size if cluster_size is None else cluster_size
-    single = random.random() < 0.75
-    spare = random.choice((0, 1, 1, 2, 3))
-    agents = size + spare if single else max(1, (size + 1) // 2) + spare
-    zones, constraints = _placement(seed, size, agents) if single else (0, "")
+    single_instance = random.random() < 0.75
+    spare_agents = random.choice((0, 1, 1, 2, 3))
+    agents = size + spare_agents if single_instance else max(1, (size + 1) // 2) + spare_agents
+    zones, constraints = _draw_placement(seed, size, agents) if single_instance else (0, "")
     if constraints.startswith("half:"):
-        agents = max(agents, 2 * size)  # each half has room, and a free agent is often of the wrong
+        # Each half can hold the cluster, and a free agent is often in the wrong half.
+        agents = max(agents, 2 * size)
     fault_pause = random.choice(PAUSES)
-    unhurried = UNHURRIED * fault_pause
-    disasters = _disasters(seed, groups["disasters"], faults)
-    backed_up, on_volumes = (PREPARED, PREPARED) if disasters else (BACKED_UP, ON_VOLUMES)
-    backing_up, backup_faults = _backing_up(seed, backed_up, groups["backups"])
-    restoring, restore_faults = _restoring(seed, groups["restores"]) if backing_up else ({}, {})
-    set_backs = _sometimes(seed, "set back", SET_BACK, groups["set_backs"]) if backing_up else {}
-    etcd_user, user_faults = _users(seed, groups["users"])
-    kept, power_faults = _power(seed, groups["power"])
-    volume_size, volume_faults = _volumes(seed, on_volumes, groups["volumes"])
-    moved, outside_faults = _moved(seed, groups["outsiders"])
-    outsiders = size if moved and not restoring.get("restore_from") else 0
-    outages = _sometimes(seed, "outages", WITH_OUTAGES, groups["outages"])
-    flag_faults = _sometimes(seed, "flags", FLAG_FORGOTTEN, groups["flags"])
-    comparing, damage = _comparing(seed, groups["damage"], unhurried)
+    min_interval = UNHURRIED * fault_pause
+    disasters = _draw_disasters(seed, groups["disasters"], faults)
+    backup_share, volume_share = (PREPARED, PREPARED) if disasters else (BACKED_UP, ON_VOLUMES)
+    backup_options, backup_faults = _draw_backups(seed, backup_share, groups["backups"])
+    restore_options, restore_faults = (
+        _draw_restores(seed, groups["restores"]) if backup_options else ({}, {})
+    )
+    rollback_faults = (
+        _draw_group(seed, "set back", SET_BACK, groups["set_backs"]) if backup_options else {}
+    )
+    etcd_user, auth_faults = _draw_auth(seed, groups["users"])
+    keeps_sandboxes, power_faults = _draw_sandbox_retention(seed, groups["power"])
+    volume_size, volume_faults = _draw_volumes(seed, volume_share, groups["volumes"])
+    adopts, migration_faults = _draw_adoption(seed, groups["outsiders"])
+    external_members = size if adopts and not restore_options.get("restore_from") else 0
+    outages = _draw_group(seed, "outages", WITH_OUTAGES, groups["outages"])
+    flag_faults = _draw_group(seed, "flags", FLAG_FORGOTTEN, groups["flags"])
+    compare_options, corruption_faults = _draw_comparison(seed, groups["damage"], min_interval)
     options = Options(
         seed=seed,
         cluster_size=size,
         agents=agents,
-        single_instance=single,
+        single_instance=single_instance,
         zones=zones,
         constraints=constraints,
         etcd_version=random.choice(VERSIONS),
-        probe_interval=max(random.choice((1.0, 2.0, 5.0)), unhurried),
+        probe_interval=max(random.choice((1.0, 2.0, 5.0)), min_interval),
         bootstrap_limit=random.choice((10.0, 60.0, 180.0)),
-        elected=_elected(seed),
-        session_timeout=_session_timeout(seed, unhurried),
-        ping_timeout=max(random.choice((1.0, 1.0, 15.0)), min(unhurried, 15.0)),
+        elected=_draw_election(seed),
+        session_timeout=_draw_session_timeout(seed, min_interval),
+        ping_timeout=max(random.choice((1.0, 1.0, 15.0)), min(min_interval, 15.0)),
         faults={
             **mix(random, groups[""]),
-            **_losing_quorum(seed, groups["quorum"]),
-            **(_overtaken(seed) if OVERTAKEN in faults else {}),
+            **_draw_quorum_faults(seed, groups["quorum"]),
+            **(_draw_late_commands(seed) if OVERTAKEN in faults else {}),
             **backup_faults,
             **restore_faults,
-            **set_backs,
-            **user_faults,
-            **_sometimes(seed, "paused", PAUSED, groups["operators"]),
+            **rollback_faults,
+            **auth_faults,
+            **_draw_group(seed, "paused", PAUSED, groups["operators"]),
             **power_faults,
             **volume_faults,
-            **_maintained(seed, groups["maintenance"]),
-            **_sometimes(seed, "vanishing", VANISHING, groups["vanishing"]),
-            **outside_faults,
-            **_sometimes(seed, "records", FORGETFUL, groups["records"]),
-            **_sometimes(seed, "disks", FULL_DISKS, groups["disks"]),
+            **_draw_maintenance(seed, groups["maintenance"]),
+            **_draw_group(seed, "vanishing", VANISHING, groups["vanishing"]),
+            **migration_faults,
+            **_draw_group(seed, "records", FORGETFUL, groups["records"]),
+            **_draw_group(seed, "disks", FULL_DISKS, groups["disks"]),
             **outages,
-            **damage,
-            **(flag_faults if outsiders or restoring.get("restore_from") else {}),
+            **corruption_faults,
+            **(flag_faults if external_members or restore_options.get("restore_from") else {}),
         },
         faults_wanted=random.randint(5, 12),
         fault_pause=fault_pause,
         fault_seconds=random.choice(LASTING),
         early=random.random() < 0.5,
-        write_pause=max(random.choice((1.0, 3.0, 10.0)), unhurried / 2),
+        write_pause=max(random.choice((1.0, 3.0, 10.0)), min_interval / 2),
         neighbour=random.random() < 0.04,
         frameworks_hidden=Random(f"hidden {seed}").random() < HIDDEN,  # noqa: S311
-        tls=_with_tls(seed, with_users=bool(user_faults)),
-        keeps_sandboxes=kept,
+        tls=_draw_tls(seed, with_users=bool(auth_faults)),
+        keeps_sandboxes=keeps_sandboxes,
         volume_size=volume_size,
-        one_volume_per_agent=single and volume_size == max(VOLUME_SIZES),
-        outsiders=outsiders,
+        one_volume_per_agent=single_instance and volume_size == max(VOLUME_SIZES),
+        outsiders=external_members,
         static_clients=bool(outages),
-        **_reseeding(seed),
-        **backing_up,
-        **restoring,
-        **comparing,
+        **_draw_reseed_options(seed),
+        **backup_options,
+        **restore_options,
+        **compare_options,
         etcd_user=etcd_user,
     )
-    if backing_up:
+    if backup_options:
         options = _with_change_log(options, groups["change_log"])
     options = _with_proxy(options, groups["proxy"])
     options = _with_gray_failures(options, groups["gray"])
     return _with_disasters(options, disasters) if disasters else options
 
 
-def _disasters(seed: int, names: list[str], allowed: Collection[str]) -> list[str]:
+def _draw_disasters(seed: int, fault_names: list[str], allowed: Collection[str]) -> list[str]:
     """Return the disasters of this world.  Most worlds have none."""
     random = Random(f"disasters {seed}")  # noqa: S311 (nothing secret)
-    if not names or random.random() >= DISASTROUS:
+    if not fault_names or random.random() >= DISASTROUS:
         return []
-    choices = [*names, *(name for name in LOSSES if name in allowed)]
+    choices = [*fault_names, *(name for name in LOSSES if name in allowed)]
     return random.sample(choices, min(3, len(choices)))
 
 
-def _with_disasters(options: Options, names: list[str]) -> Options:
+def _with_disasters(options: Options, fault_names: list[str]) -> Options:
     """Weigh the disasters against all other faults, so that a large mix does not hide them."""
-    weight = DISASTER_ODDS * max(1.0, sum(options.faults.values())) / len(names)
-    return evolve(options, faults={**options.faults, **dict.fromkeys(names, weight)})
+    weight = DISASTER_ODDS * max(1.0, sum(options.faults.values())) / len(fault_names)
+    return evolve(options, faults={**options.faults, **dict.fromkeys(fault_names, weight)})
 
 
-def _with_change_log(options: Options, names: list[str]) -> Options:
-    """Most worlds with backups have a change log; the others stay what they were."""
+def _with_change_log(options: Options, fault_names: list[str]) -> Options:
+    """Add a change log and some of its faults to most worlds that have backups."""
     random = Random(f"change log {options.seed}")  # noqa: S311 (nothing secret)
     if random.random() >= LOGGED:
         return options
@@ -214,48 +228,48 @@ def _with_change_log(options: Options, names: list[str]) -> Options:
     if random.random() < SMALL_MEMORY:  # enough for two intervals
         revisions = 4 + round(2 * interval / options.write_pause)
         options = evolve(options, tail_bytes=revisions * REVISION_BYTES)
-    faults = {name: OFTEN for name in names if random.random() < 0.5}
+    faults = {name: OFTEN for name in fault_names if random.random() < 0.5}
     return evolve(options, change_log_interval=interval, faults={**options.faults, **faults})
 
 
-def _with_proxy(options: Options, names: list[str]) -> Options:
+def _with_proxy(options: Options, fault_names: list[str]) -> Options:
     """Add a proxy to some worlds.  About a third of their faults are then aimed at it."""
     random = Random(f"proxy {options.seed}")  # noqa: S311 (nothing secret)
-    if not names or options.fault_pause > SHORT_PAUSE or random.random() >= PROXIED:
+    if not fault_names or options.fault_pause > SHORT_PAUSE or random.random() >= PROXIED:
         return options
-    weight = max(1.0, sum(options.faults.values())) / 2 / len(names)
+    weight = max(1.0, sum(options.faults.values())) / 2 / len(fault_names)
     return evolve(
         options,
         proxy=True,
         proxy_has_admin_urls=random.random() < 0.5,
         proxy_firewalled=random.random() < 0.25,
-        faults={**options.faults, **dict.fromkeys(names, weight)},
+        faults={**options.faults, **dict.fromkeys(fault_names, weight)},
     )
 
 
-def _with_gray_failures(options: Options, names: list[str]) -> Options:
+def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
     """Add gray failures to some worlds, and leave the scheduler time to act on them."""
     random = Random(f"gray faults {options.seed}")  # noqa: S311 (nothing secret)
-    if not names or options.fault_pause > SHORT_PAUSE or random.random() >= GRAY:
+    if not fault_names or options.fault_pause > SHORT_PAUSE or random.random() >= GRAY:
         return options
-    weight = random.choice((1.0, OFTEN)) * max(1.0, sum(options.faults.values())) / len(names)
+    weight = random.choice((1.0, OFTEN)) * max(1.0, sum(options.faults.values())) / len(fault_names)
     return evolve(
         options,
         probe_interval=max(2.0, options.probe_interval),
         probe_jitter=PROBE_JITTER,
         fault_pause=random.choice((15.0, 30.0, 60.0)),
-        faults={**options.faults, **dict.fromkeys(names, weight)},
+        faults={**options.faults, **dict.fromkeys(fault_names, weight)},
     )
 
 
-def _sometimes(seed: int, subject: str, share: float, names: list[str]) -> dict[str, float]:
-    """These faults in a share of all worlds; the other worlds stay as they are."""
+def _draw_group(seed: int, subject: str, share: float, fault_names: list[str]) -> dict[str, float]:
+    """Return weights for all of `fault_names` with probability `share`, and otherwise for none."""
     random = Random(f"{subject} {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(names, OFTEN) if random.random() < share else {}
+    return dict.fromkeys(fault_names, OFTEN) if random.random() < share else {}
 
 
-def _reseeding(seed: int) -> dict[str, Any]:
-    """What operators say of reseeding; drawn apart, so that the rest stays what it was."""
+def _draw_reseed_options(seed: int) -> dict[str, Any]:
+    """Draw the reseed settings, and whether an operator requests a reseed that is needed."""
     random = Random(f"reseeding {seed}")  # noqa: S311 (nothing secret)
     policies = (ReseedPolicy.TIMEOUT, ReseedPolicy.TIMEOUT, ReseedPolicy.PROVEN)
     return {
@@ -266,29 +280,27 @@ def _reseeding(seed: int) -> dict[str, Any]:
     }
 
 
-def _losing_quorum(seed: int, names: list[str]) -> dict[str, float]:
-    """In about half of all worlds, some of the faults that take a quorum away."""
+def _draw_quorum_faults(seed: int, fault_names: list[str]) -> dict[str, float]:
+    """Return weights for some of the faults that cause quorum loss, in about half of all worlds."""
     random = Random(f"quorum {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= LOSING:
         return {}
-    share, often = random.choice((0.15, 0.4, 0.8)), random.choice((1.0, OFTEN, OFTEN**2))
-    return {name: often for name in names if random.random() < share}
+    share, weight = random.choice((0.15, 0.4, 0.8)), random.choice((1.0, OFTEN, OFTEN**2))
+    return {name: weight for name in fault_names if random.random() < share}
 
 
-def _overtaken(seed: int) -> dict[str, float]:
-    """In few worlds orders of a later scheduler overtake others, and there often.  Drawn apart, so
-    that the rest of a world stays what it was."""
-    often = Random(f"overtaken {seed}").random() < LATE_ORDERS  # noqa: S311 (nothing secret)
-    return {OVERTAKEN: OFTEN**2} if often else {}
+def _draw_late_commands(seed: int) -> dict[str, float]:
+    """Return a high weight for OrderOvertaken in a few worlds, and no weight in the others."""
+    random = Random(f"overtaken {seed}")  # noqa: S311 (nothing secret)
+    return {OVERTAKEN: OFTEN**2} if random.random() < LATE_ORDERS else {}
 
 
-def _backing_up(
-    seed: int, backed_up: float, names: list[str]
+def _draw_backups(
+    seed: int, backup_share: float, fault_names: list[str]
 ) -> tuple[dict[str, Any], dict[str, float]]:
-    """In some worlds backups are taken, and what breaks with them exists; the others stay what they
-    were."""
+    """Return the backup options and fault weights.  Both are empty in a world without backups."""
     random = Random(f"backups taken {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= backed_up:
+    if random.random() >= backup_share:
         return {}, {}
     options = {
         "backup_interval": random.choice((60.0, 300.0, 1800.0)),
@@ -296,13 +308,12 @@ def _backing_up(
         "backup_partial": random.random() < 0.5,
         "backups_lost": random.random() < 0.2,
     }
-    share, often = random.choice((0.3, 0.6)), random.choice((OFTEN, OFTEN**2))
-    return options, {name: often for name in names if random.random() < share}
+    share, weight = random.choice((0.3, 0.6)), random.choice((OFTEN, OFTEN**2))
+    return options, {name: weight for name in fault_names if random.random() < share}
 
 
-def _restoring(seed: int, names: list[str]) -> tuple[dict[str, Any], dict[str, float]]:
-    """In some of the worlds with backups all members die, and what meets a restore happens; the
-    others stay what they were."""
+def _draw_restores(seed: int, fault_names: list[str]) -> tuple[dict[str, Any], dict[str, float]]:
+    """Return the restore options and fault weights.  Both are empty in a world without restores."""
     random = Random(f"restoring {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= RESTORED:
         return {}, {}
@@ -313,97 +324,107 @@ def _restoring(seed: int, names: list[str]) -> tuple[dict[str, Any], dict[str, f
         "restore_answered": random.random() < 0.7,
     }
     share = random.choice((0.3, 0.6))
-    mix = {name: OFTEN for name in names if random.random() < share}
-    lost = {name: OFTEN**2 for name in names if name == EVERYBODY}
-    return options, {**mix, **lost}
+    weights = {name: OFTEN for name in fault_names if random.random() < share}
+    kill_all_weight = {name: OFTEN**2 for name in fault_names if name == EVERYBODY}
+    return options, {**weights, **kill_all_weight}
 
 
-def _comparing(
-    seed: int, names: list[str], unhurried: float
+def _draw_comparison(
+    seed: int, fault_names: list[str], min_interval: float
 ) -> tuple[dict[str, Any], dict[str, float]]:
-    """Some worlds compare the members' data, and only in those does a member's data change."""
+    """Return the options for comparing the members' data, and the weights of corruption faults.
+
+    Only a world that compares the data can have corruption.
+    """
     random = Random(f"comparing {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= COMPARED:
         return {}, {}
-    options = {"compare_interval": max(random.choice((10.0, 60.0, 300.0)), unhurried)}
-    if not names or random.random() >= DAMAGED:
+    options = {"compare_interval": max(random.choice((10.0, 60.0, 300.0)), min_interval)}
+    if not fault_names or random.random() >= DAMAGED:
         return options, {}
-    often = random.choice((OFTEN**2, OFTEN**3, OFTEN**4))
-    return {**options, "snapshot_count": random.choice((0, 10))}, dict.fromkeys(names, often)
+    weight = random.choice((OFTEN**2, OFTEN**3, OFTEN**4))
+    return {**options, "snapshot_count": random.choice((0, 10))}, dict.fromkeys(fault_names, weight)
 
 
-def _users(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:
-    """In some worlds etcd's users are switched on and off, and in half of those the scheduler knows
-    one; the others stay what they were."""
+def _draw_auth(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, float]]:
+    """Return whether the scheduler has an etcd user, and the weights of authentication faults."""
     random = Random(f"users {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= WITH_USERS:
         return False, {}
-    often = random.choice((1.0, OFTEN, OFTEN**2))
-    return random.random() < 0.5, dict.fromkeys(names, often)
+    weight = random.choice((1.0, OFTEN, OFTEN**2))
+    return random.random() < 0.5, dict.fromkeys(fault_names, weight)
 
 
-def _with_tls(seed: int, *, with_users: bool) -> bool:
-    """Mostly together with etcd's users: each is easily taken for a fault of the other."""
+def _draw_tls(seed: int, *, with_users: bool) -> bool:
+    """Draw whether members use TLS.
+
+    TLS is more likely with authentication, because their errors are easy to confuse.
+    """
     share = WITH_TLS if with_users else WITH_TLS / 10
     return Random(f"tls {seed}").random() < share  # noqa: S311 (nothing secret)
 
 
-def _moved(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:
-    """In some worlds the cluster is taken in from outside, and let go again; in none whose seed
-    tests have on record, as those are to stay what they were."""
+def _draw_adoption(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, float]]:
+    """Return whether the world adopts an external cluster, and the weights of migration faults."""
     random = Random(f"migration members {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= MOVED:
         return False, {}
-    often = random.choice((1.0, OFTEN, OFTEN**2))
-    return True, {name: often for name in names if random.random() < KEPT}
+    weight = random.choice((1.0, OFTEN, OFTEN**2))
+    return True, {name: weight for name in fault_names if random.random() < 0.5}
 
 
-def _maintained(seed: int, names: list[str]) -> dict[str, float]:
+def _draw_maintenance(seed: int, fault_names: list[str]) -> dict[str, float]:
     random = Random(f"maintained {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(names, OFTEN**2) if random.random() < MAINTAINED else {}
+    return dict.fromkeys(fault_names, OFTEN**2) if random.random() < MAINTAINED else {}
 
 
-def _power(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:
-    """In some worlds agents keep the sandboxes of executors that ended, and in half of those
-    everything ends at once now and then; the others stay what they were."""
+def _draw_sandbox_retention(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, float]]:
+    """Return whether agents keep the sandboxes of dead tasks, and the weights of power faults.
+
+    Those faults, which mostly stop all members at once, occur only if sandboxes are kept.
+    """
     random = Random(f"power {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= KEPT:
         return False, {}
-    often = random.choice((0.0, 1.0, OFTEN, OFTEN**2))
-    return True, dict.fromkeys(names, often) if often else {}
+    weight = random.choice((0.0, 1.0, OFTEN, OFTEN**2))
+    return True, dict.fromkeys(fault_names, weight) if weight else {}
 
 
-def _volumes(seed: int, share: float, names: list[str]) -> tuple[float, dict[str, float]]:
-    """In some worlds members have persistent volumes, and what happens to those; the others stay
-    what they were."""
+def _draw_volumes(
+    seed: int, share: float, fault_names: list[str]
+) -> tuple[float, dict[str, float]]:
+    """Return the size of persistent volumes (0 for none), and the weights of volume faults."""
     random = Random(f"persistence {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= share:
         return 0.0, {}
-    often = random.choice((1.0, OFTEN, OFTEN**2))
-    return random.choice(VOLUME_SIZES), dict.fromkeys(names, often)
+    weight = random.choice((1.0, OFTEN, OFTEN**2))
+    return random.choice(VOLUME_SIZES), dict.fromkeys(fault_names, weight)
 
 
-def _elected(seed: int) -> bool:
-    return Random(f"election {seed}").random() < ELECTED  # noqa: S311 (nothing secret)
+def _draw_election(seed: int) -> bool:
+    random = Random(f"election {seed}")  # noqa: S311 (nothing secret)
+    return random.random() < ELECTED
 
 
-def _session_timeout(seed: int, unhurried: float) -> float:
+def _draw_session_timeout(seed: int, min_interval: float) -> float:
     random = Random(f"session {seed}")  # noqa: S311 (nothing secret)
-    return min(SESSION_MOST, max(random.choice((4.0, 10.0, 20.0)), 2 * unhurried))
+    return min(SESSION_MOST, max(random.choice((4.0, 10.0, 20.0)), 2 * min_interval))
 
 
-def _placement(seed: int, size: int, agents: int) -> tuple[int, str]:
-    """In some worlds, zones and constraints that leave every missing member a place, wherever the
-    others are; those on the half of the agents, if there are twice as many as members.  Drawn
-    apart, so that the rest of a seed's world stays what it was."""
+def _draw_placement(seed: int, size: int, agents: int) -> tuple[int, str]:
+    """Return the number of zones and the placement constraints.  Most worlds have neither.
+
+    The constraints always leave an agent for a missing member, wherever the others run.  For the
+    `half` constraints, the caller must provide twice as many agents as members.
+    """
     random = Random(f"placement {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= ZONED:
         return 0, ""
     zones = random.choice((2, 3))
-    share = -(-size // zones)
+    members_per_zone = -(-size // zones)
     choices = ["", "hostname:UNIQUE", "@region:CLUSTER,hostname:LIKE:agent-.*"]
-    if agents // zones >= share:
-        choices += [f"@zone:MAX_PER:{share}", "@zone:GROUP_BY"]
+    if agents // zones >= members_per_zone:
+        choices += [f"@zone:MAX_PER:{members_per_zone}", "@zone:GROUP_BY"]
         choices += [f"@zone:GROUP_BY:{zones}"] if size >= zones else ["@zone:UNIQUE"]
     choices += ["half:LIKE:a", "half:UNLIKE:b"]
     return zones, random.choice(choices)

@@ -45,7 +45,7 @@ SLOWEST_COMMANDS = (0.0, 0.2, 2.0, 2.0)
 """Each run draws one.  Until faults stop, commands start up to that many seconds late, so they can
 overtake each other."""
 BETWEEN_HAPPENINGS = (0.1, 1.0, 10.0, 100.0)
-"""Mean seconds, drawn for each pause."""
+"""The choices for the mean seconds between outside events.  One is drawn for each pause."""
 HAPPENINGS_WITHIN = 600.0
 """Seconds after the last fault for which a run waits for its job and its outside events."""
 UNDISTURBED = 0.2
@@ -68,8 +68,11 @@ class Settled(Fact):
 
 
 def oracle(invariant: str, *kinds: type[Fact]) -> Callable[[F], F]:
-    """Makes a method of a Trial an oracle: called with every fact of these kinds (by default all),
-    it yields what is wrong, in words."""
+    """Mark a method of a Trial as an oracle.
+
+    The method receives every fact of these kinds (by default all), and yields a message for each
+    violation.
+    """
 
     if not isinstance(invariant, str):
         raise TypeError('write @oracle("what always holds") before the method')
@@ -82,7 +85,7 @@ def oracle(invariant: str, *kinds: type[Fact]) -> Callable[[F], F]:
 
 
 class Trial(VirtualWorld):
-    """One controller, on a machine of its own, and the machines that it looks after."""
+    """A world with one controller on its own machine, and the machines that it manages."""
 
     controller: ClassVar[Controller[Any, Any, Any]]
     machines: ClassVar[tuple[str, ...]] = ()
@@ -90,17 +93,19 @@ class Trial(VirtualWorld):
     """A model of the managed system.  It provides `carry_out`, `settled`, a check and events."""
     faults: ClassVar[Collection[type[Fault]]] = ACCIDENTS
     settles_within: ClassVar[float] = 600.0
-    """Seconds after the last fault."""
+    """The seconds after the last fault within which `settled` must become true."""
 
     def __init__(self, seed: int = 0, write: Callable[[str], object] | None = None) -> None:
-        """`write` gets the trace, line by line."""
+        """Build the world, and call `begin`.  `write` receives each line of the trace."""
         super().__init__(seed, write)
         self.record: Any = None
-        """What is durable."""
+        """The controller's last saved record."""
         self.checks: dict[str, int] = {}
-        """How often each oracle judged."""
+        """The number of facts that each oracle has checked."""
         methods = (getattr(type(self), name) for name in dir(type(self)))
-        self._judge = Judge(self, [m.of_oracle for m in methods if hasattr(m, "of_oracle")])
+        self._judge = Judge(
+            self, [method.of_oracle for method in methods if hasattr(method, "of_oracle")]
+        )
         self._environment = (type(self).make_environment or Environment)()
         self.program = Program(self, self.hosts.add("controller"), self._environment)
         for name in self.machines:
@@ -108,30 +113,29 @@ class Trial(VirtualWorld):
             self.program.serve_commands(name)
         self.begin()
 
-    # Yours
+    # Methods to override
 
     @staticmethod
     def start(record: Any, now: float) -> Any:
-        """The model of a process that begins with this record at this moment."""
+        """Return the initial model of a process that starts at `now` with this saved record."""
         raise NotImplementedError
 
     def begin(self) -> None:
-        """Before anything happens."""
+        """Set up the trial's own state before the run starts."""
 
     def where(self, command: Command) -> str:
-        """The machine that is asked to carry a command out."""
+        """Return the name of the machine that carries out `command`."""
         return str(getattr(command, "server", next(iter(self.machines), "")))
 
     def carry_out(self, command: Command) -> Events:
-        """Do it; the observation that it ends in, or None.  What can't be done ends in a
-        CommandFailed."""
+        """Apply `command`, and return the resulting observation, a CommandFailed or None."""
         return self._required_environment().carry_out(command)
 
     def settled(self) -> bool:
-        """Whether all is as it should be at the end."""
+        """Return whether the system is in the state that it must reach after faults stop."""
         return self._required_environment().settled(self.model)
 
-    # The rest
+    # Running the trial
 
     @property
     def programs(self) -> tuple[Supervised[Any, Any], ...]:
@@ -139,7 +143,10 @@ class Trial(VirtualWorld):
 
     @property
     def model(self) -> Any:
-        """The controller's; None while it does not run, unless it exited after faults stopped."""
+        """The controller's model, or None while it is down.
+
+        If it exited after faults stopped, this is its last model.
+        """
         model = self.program.model
         return self.program.model_at_exit if model is None and self.healed else model
 
@@ -151,20 +158,19 @@ class Trial(VirtualWorld):
         """
         self.program.send(event, after)
 
-    def hear(self, what: Event | Fact, /) -> None:
+    def hear(self, event: Event | Fact, /) -> None:
         """Deliver an event, such as an offer.  It is lost if the process is down: see `send`.
 
-        Facts come here, too, before oracles judge them.  Nothing is remembered of them but what
-        subclasses do.
+        This method also receives each fact before the oracles do, so a subclass can record it.
         """
-        if isinstance(what, Event):
-            self.program.post(what)
+        if isinstance(event, Event):
+            self.program.post(event)
 
     def note(self, _fact: Fact, /) -> None:
-        """Facts come here after oracles have judged them."""
+        """Let a subclass record a fact after the oracles have checked it."""
 
     def see(self, fact: Fact) -> None:
-        """Show a fact to the oracles.  Raises Violation."""
+        """Pass a fact to the oracles.  Raises Violation."""
         self._judge.see(fact)
 
     def go(self) -> None:
@@ -238,12 +244,12 @@ class Trial(VirtualWorld):
         """Let `seconds` pass.  Stop early and return False if too much happens meanwhile."""
         until = self.clock.now + seconds
         for _ in range(CALLS_PER_SLEEP):
-            self.clock.run_until(self._next_call(until))
+            self.clock.run_until(self._next_call_time(until))
             if self.clock.now >= until:
                 return True
         return False
 
-    def _next_call(self, latest: float) -> float:
+    def _next_call_time(self, latest: float) -> float:
         """Return when the next thing happens in this world, or `latest` if that is earlier."""
         due = self.clock.next_time()
         return latest if due is None else min(due, latest)
@@ -273,7 +279,11 @@ class Trial(VirtualWorld):
             raise Violation("It wakes up when work is due.", "it_wakes", message)
 
     def _is_finished(self) -> bool:
-        """A controller that has done nothing so far may be waiting to retry its first command."""
+        """Return whether the run may end.
+
+        It must not end while the controller has done nothing, because the controller may be waiting
+        to retry its first command.
+        """
         return not self.program.busy and not self.program.idle and self._has_settled()
 
     def _has_settled(self) -> bool:
@@ -283,43 +293,51 @@ class Trial(VirtualWorld):
         until = self.clock.now + timeout
         while not condition() and self.clock.now <= until:
             # Cross idle time in several steps, because the condition may read the clock.
-            idle_seconds = self._next_call(until) - self.clock.now
+            idle_seconds = self._next_call_time(until) - self.clock.now
             self.run(idle_seconds / 2 if idle_seconds > 2 * LONG_SLEEP else LOOKS_EVERY)
 
     def _required_environment(self) -> Environment:
         if type(self).make_environment is None:
-            said = "needs either `make_environment`, or `carry_out` and `settled`"
-            raise NotImplementedError(f"{type(self).__name__} {said}")
+            problem = "needs either `make_environment`, or `carry_out` and `settled`"
+            raise NotImplementedError(f"{type(self).__name__} {problem}")
         return self._environment
 
 
 class _OutsideEvents:
-    """Calls the environment's marked methods, at random times and soon after changes of state."""
+    """Calls the environment's `@happens` methods, at random times and after changes of state."""
 
     def __init__(self, world: Trial, random: Random, omitted_share: float) -> None:
-        self._world, self._program, self._random = world, world.program, random
-        self._left = happenings(world.program.environment)
-        self._omitted = {name for name in self._left if random.random() < omitted_share}
-        world.program.on_new_state = self._race
+        self._world = world
+        self._program = world.program
+        self._random = random
+        self._remaining_calls = happenings(world.program.environment)
+        self._omitted = {name for name in self._remaining_calls if random.random() < omitted_share}
+        world.program.on_new_state = self._on_new_state
         self._timers: tuple[Timer, ...] = ()
         self.start()
 
     def possible(self) -> list[str]:
-        """The methods that may be called now.  A controller without work may need any of them."""
-        names = allowed_happenings(self._program.environment, self._left)
+        """Return the names of the `@happens` methods that may be called now.
+
+        None is omitted while the controller is idle, because any of them may give it work.
+        """
+        names = allowed_happenings(self._program.environment, self._remaining_calls)
         return [name for name in names if name not in self._omitted or self._program.idle]
 
-    def _race(self) -> None:
-        for name in self._left:
+    def _on_new_state(self) -> None:
+        """Schedule some outside events at once, so that they race with the new state's commands."""
+        for name in self._remaining_calls:
             if self._random.random() < 0.35:
-                self._world.clock.call_after(self._random.uniform(0.0, 0.01), self._happen, [name])
+                self._world.clock.call_after(
+                    self._random.uniform(0.0, 0.01), self._trigger_one, [name]
+                )
 
     def start(self) -> None:
         """Call the methods at random times, until `stop` or the end of all faults."""
         if not self._world.healed:
             pause = self._random.expovariate(1 / self._random.choice(BETWEEN_HAPPENINGS))
             self._timers = (
-                self._world.clock.call_after(pause, self._happen, self._left),
+                self._world.clock.call_after(pause, self._trigger_one, self._remaining_calls),
                 self._world.clock.call_after(pause, self.start),
             )
 
@@ -328,10 +346,11 @@ class _OutsideEvents:
         for timer in self._timers:
             timer.cancel()
 
-    def _happen(self, candidates: Collection[str]) -> None:
+    def _trigger_one(self, candidates: Collection[str]) -> None:
+        """Call one of the possible methods in `candidates`, and deliver its events."""
         names = [name for name in self.possible() if name in candidates]
         if names and self._program.running and not self._world.healed:
-            self._left[name := self._random.choice(names)] -= 1
+            self._remaining_calls[name := self._random.choice(names)] -= 1
             self._world.say("environment", name.replace("_", " "))
             for event in as_events(getattr(self._program.environment, name)()):
                 self._program.post(event)
@@ -356,26 +375,31 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
     If a variant only breaks its own invariant, the other seeds still run, because an oracle may
     find the bug in one of them.
     """
-    idle, runs, dropped = [], 0, 0
-    coverage, checks = Coverage(), Counter[str]()
-    injected, skipped = set[str](), set[str]()
+    idle_seeds = []
+    runs = 0
+    lost_events = 0
+    coverage = Coverage()
+    checks = Counter[str]()
+    injected = set[str]()
+    skipped = set[str]()
     postponed: Violation | None = None
     for seed in seeds:
-        world, replay = None, f"replay: {trial.__name__}({seed}, print).go()"
+        world = None
+        replay = f"replay: {trial.__name__}({seed}, print).go()"
         try:
             world = trial(seed)
             if not runs:
                 coverage = Coverage.of(world.controller)
             world.program.coverage = coverage
             world.go()
-        except Violation as broken:
-            broken.add_line(replay)
-            noted = world.program.broken_invariant if world else None
-            if broken is noted:
-                postponed = postponed or broken
+        except Violation as violation:
+            violation.add_line(replay)
+            tolerated = world.program.broken_invariant if world else None
+            if violation is tolerated:
+                postponed = postponed or violation
                 continue
-            if postponed and not noted:
-                broken.add_line(f"in an earlier run, {postponed}")
+            if postponed and not tolerated:
+                violation.add_line(f"in an earlier run, {postponed}")
             raise
         except Exception as error:
             error.add_note(replay)
@@ -385,17 +409,20 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
         injected.update(world.faults_injected)
         skipped.update(world.faults_skipped)
         if world.program.idle:
-            idle.append(seed)
-            dropped += world.program.lost_events
+            idle_seeds.append(seed)
+            lost_events += world.program.lost_events
     if postponed:
         raise postponed
-    if idle:
-        first = f"{trial.__name__}({idle[0]}, print).go()"
-        said = f"{len(idle)} of {runs} runs did nothing, such as {first}"
-        why = "events were lost while the process was down" if dropped else "no command was sent"
-        warnings.warn(f"{said}: {why}; deliver events with `send`", IdleRuns, stacklevel=2)
-    coverage.oracles, coverage.faults = not_run(checks), sorted(skipped - injected)
+    if idle_seeds:
+        example = f"{trial.__name__}({idle_seeds[0]}, print).go()"
+        summary = f"{len(idle_seeds)} of {runs} runs did nothing, such as {example}"
+        why = (
+            "events were lost while the process was down" if lost_events else "no command was sent"
+        )
+        warnings.warn(f"{summary}: {why}; deliver events with `send`", IdleRuns, stacklevel=2)
+    coverage.oracles = not_run(checks)
+    coverage.faults = sorted(skipped - injected)
     coverage.log("simulate")
-    result = IdleSeeds(idle)
+    result = IdleSeeds(idle_seeds)
     result.coverage = coverage
     return result

@@ -1,8 +1,7 @@
-"""One simulated world: the real scheduler and executors, and everything around them.
+"""Assembles one simulated world: the real scheduler and executors, and their environment.
 
-Put together here and nowhere else.  A world moves only by its clock, is disturbed only by faults
-(`inject`) and whatever happens in it becomes a fact for the oracles (`observer`).  Nothing here
-decides like a controller.
+A world changes only when its clock advances or a fault is injected.  Its `observer` turns what
+happens into facts for the oracles.  This module makes none of the controllers' decisions.
 """
 
 from __future__ import annotations
@@ -43,8 +42,10 @@ from etcdmesos.statemachine.step import Command, Event
 __all__ = ["World"]
 
 SCHEDULERS = ("scheduler-a", "scheduler-b")
-"""Two machines.  With an election, one runs a standby; without, it stays empty until a fault has
-the scheduler replaced while that is only stopped."""
+"""With an election, the second machine runs a standby.
+
+Without one, it is unused until a fault starts a replacement for a scheduler that is only paused.
+"""
 
 HEAD_START = 5.0
 """The seconds in which agents register, and other clusters start, before the scheduler does."""
@@ -61,7 +62,7 @@ class World(VirtualWorld):
         *,
         oracles: bool = True,
     ) -> None:
-        """`write` gets the trace, line by line.  Without `oracles`, nothing is judged."""
+        """Build the world.  `write` receives the trace.  `oracles=False` disables all oracles."""
         super().__init__(options.seed, write)
         self.options = options
         self.cores = cores or real_cores()
@@ -74,12 +75,12 @@ class World(VirtualWorld):
         self.books = Books(self.settings)
         self._judge = Judge(self.books, registered() if oracles else ())
         self.listeners: list[Callable[[Fact], None]] = []
-        """Told of every fact that the oracles have accepted."""
+        """The hooks that receive each fact after the oracles have accepted it."""
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
         self.operator = Operator(self)
         self.observer = Observer(self)
         self.storage = self._backup_storage()
-        """Where backups go; None when none are taken."""
+        """The backup target, or None if backups are disabled."""
         self.executors = ExecutorHosts(
             self.etcd,
             options.etcd_version,
@@ -111,7 +112,8 @@ class World(VirtualWorld):
         self.zookeeper = ZooKeeper(self.network, self.apart("zookeeper"), self.records.written)
         self._connections = Channels(self.network)
         folder = f"/{self.settings.framework_name}"
-        self.record_path, self.election_path = f"{folder}/record", f"{folder}/election"
+        self.record_path = f"{folder}/record"
+        self.election_path = f"{folder}/election"
         folders = (Create(folder), Create(self.election_path))
         self.zookeeper.tree.answer(Transaction(folders), session=0)
         self.schedulers = [SchedulerHost(self, self.hosts.add(name)) for name in SCHEDULERS]
@@ -125,14 +127,13 @@ class World(VirtualWorld):
         if self.settings.backups is None:
             return None
         self.network.add_party(PARTY)
-        random, partial = self.apart("backups"), self.options.backup_partial
         return Storage(
             self.clock,
             self.network,
-            random,
+            self.apart("backups"),
             self.observer,
             inherited=self.options.restore_from,
-            keeps_partial=partial,
+            keeps_partial=self.options.backup_partial,
         )
 
     def start(self) -> None:
@@ -151,16 +152,16 @@ class World(VirtualWorld):
         if self.options.restore_answered:
             self.operator.restore_when_asked()
 
-    # What happens
+    # Facts and faults
 
     def see(self, fact: Fact) -> None:
-        """Show a fact to the oracles.  Raises Violation."""
+        """Pass a fact to the oracles, and then to the listeners.  Raises Violation."""
         self._judge.see(fact)
         for listener in self.listeners:
             listener(fact)
 
     def when(self, kind: type[Fact], number: int, act: Callable[[], object]) -> None:
-        """Call `act` right after so many more facts of a kind, unless all faults have ended."""
+        """Call `act` after `number` more facts of this kind, unless all faults have stopped."""
         seen = itertools.count(1)
 
         def listen(fact: Fact) -> None:
@@ -190,18 +191,18 @@ class World(VirtualWorld):
 
     @property
     def steps(self) -> int:
-        """Steps of all cores, schedulers' and executors'."""
-        return sum(one.steps for one in self.schedulers) + self.observer.executor_steps
+        """The total number of steps that schedulers and executors have taken."""
+        return sum(host.steps for host in self.schedulers) + self.observer.executor_steps
 
     @property
     def scheduler(self) -> SchedulerHost:
-        """The one in charge: of those that run, the one that took over last."""
-        return max(self.schedulers, key=lambda one: (one.running, one.epoch, one.rebuilds))
+        """The active scheduler: of those that run, the one that took over last."""
+        return max(self.schedulers, key=lambda host: (host.running, host.epoch, host.rebuilds))
 
     def mesos_ports(
         self, party: str, post: Post[Event], admin_url: str = ""
     ) -> tuple[CommandPort[Command], ...]:
-        """What a scheduler process talks to Mesos through."""
+        """Return the Mesos ports of a scheduler process on the network endpoint `party`."""
         volumes = self.settings.volumes
         info = FrameworkInfo(
             name=self.settings.framework_name,
@@ -212,16 +213,17 @@ class World(VirtualWorld):
         return (self.mesos.scheduler_port(party, post, info),)
 
     def zookeeper_client(self, clock: ProcessClock, party: str, process: int) -> Client:
-        """What a scheduler process talks to ZooKeeper through."""
+        """Return the ZooKeeper client of a scheduler process on the network endpoint `party`."""
         timeout = self.config.zk_session_timeout_seconds
         return Client(self.zookeeper, self._connections, clock, party, process, timeout)
 
     def heal(self) -> None:
-        """End all faults: whatever can run, runs, and everybody reaches everybody."""
+        """End all faults, repair the network and the machines, and run all services again."""
         self.healed_at = self.clock.now
         self._end_faults()
         self.zookeeper.come_back()
-        self.zookeeper.fate, self.zookeeper.stall = None, 0.0
+        self.zookeeper.fate = None
+        self.zookeeper.stall = 0.0
         if self.storage is not None:
             self.storage.heal()
             self.storage.refusing = self.options.backups_lost

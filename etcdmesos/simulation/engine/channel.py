@@ -1,8 +1,8 @@
-"""A TCP connection that stands: between agent and master, scheduler and master, executor and agent.
+"""Simulates long-lived TCP connections, such as those between an agent and the master.
 
-What is sent arrives in order or not at all.  A cut way holds it back until it heals, as TCP does by
-sending again; the end of a process is told to the other side as soon as the way is open; the loss
-of power is only told once the host is back.  Nothing here knows what is said.
+Messages arrive in order or not at all.  A cut link delays them until it heals, because TCP
+retransmits.  The peer notices a process's exit as soon as the link is open, but a power loss only
+when the host is back.
 """
 
 from __future__ import annotations
@@ -17,116 +17,121 @@ from etcdmesos.simulation.engine.network import Message, Network
 __all__ = ["Channel", "Channels", "End"]
 
 GIVEN_UP_AFTER = 924.0
-"""Seconds until Linux gives up sending again (tcp_retries2 = 15)."""
+"""Linux stops retransmitting after this time (tcp_retries2 = 15)."""
 
 
 class Channels:
-    """All connections that stand, so that those held up go on when a way heals."""
+    """Opens connections, and resumes the blocked ones when the network changes."""
 
     def __init__(self, network: Network) -> None:
         self.network = network
-        self._held_up: dict[int, End] = {}
-        network.on_change.append(self._go_on)
+        self._blocked_ends: dict[int, End] = {}
+        network.on_change.append(self._retry_blocked)
 
     def open(self, client: str, server: str) -> Channel:
-        """A connection between two parties; whether it can come about is the caller's to see."""
+        """Connect two endpoints.  The caller must check that they can reach each other."""
         return Channel(self, client, server)
 
     def hold_up(self, end: End) -> None:
-        """Remember an end with something to deliver that can't be."""
-        self._held_up[id(end)] = end
+        """Remember that a cut link or a power loss keeps `end` from receiving its messages."""
+        self._blocked_ends[id(end)] = end
 
-    def _go_on(self) -> None:
-        held_up, self._held_up = self._held_up, {}
-        for end in held_up.values():
+    def _retry_blocked(self) -> None:
+        blocked, self._blocked_ends = self._blocked_ends, {}
+        for end in blocked.values():
             end.pump()
 
 
 class End:
-    """One end of a connection: `send` from here, `on_end` when the other end is gone."""
+    """One end of a connection.  `on_end` is called when the peer closes it, or it is reset."""
 
     __slots__ = (
-        "_channels", "_clock", "_held_since", "_last", "_network", "_queue", "_timer", "closed",
-        "on_end", "other", "party",
+        "_blocked_since", "_channels", "_clock", "_last_due", "_network", "_queue", "_timer",
+        "closed", "endpoint", "on_end", "other",
     )  # fmt: skip
 
     other: End
 
-    def __init__(self, channels: Channels, party: str) -> None:
-        self.party = party
+    def __init__(self, channels: Channels, endpoint: str) -> None:
+        self.endpoint = endpoint
         self.closed = False
         self.on_end: Callable[[], None] | None = None
         self._channels = channels
-        self._network, self._clock = channels.network, channels.network.clock
-        # What is on its way to this end.
+        self._network = channels.network
+        self._clock = channels.network.clock
+        # The incoming messages, as (arrival time, function, arguments).
         self._queue: deque[tuple[float, Callable[..., object], Any]] = deque()
-        self._last = 0.0
+        self._last_due = 0.0
         self._timer: Timer | None = None
-        self._held_since: float | None = None
+        self._blocked_since: float | None = None
 
     def send(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Have `function(*arguments)` called at the other end, after all that was sent before."""
+        """Call `function(*arguments)` at the other end, after all earlier messages."""
         if self.closed:
             return
         network = self._network
-        extra = 0.0
-        if network.fate is not None and self.party != self.other.party:
-            fate = network.fate(Message.PEER, self.party, self.other.party)
+        extra_delay = 0.0
+        if network.fate is not None and self.endpoint != self.other.endpoint:
+            fate = network.fate(Message.PEER, self.endpoint, self.other.endpoint)
             if fate is None:
+                # TCP cannot skip a message, so losing one breaks the connection.
                 self.reset()
                 return
-            extra = fate
-        self._queue_there(extra, function, arguments)
+            extra_delay = fate
+        self._enqueue_at_peer(extra_delay, function, arguments)
 
-    def _queue_there(self, extra: float, function: Callable[..., object], arguments: Any) -> None:
-        there = self.other
-        delay = self._network.latency(self.party, there.party) + extra
+    def _enqueue_at_peer(
+        self, extra_delay: float, function: Callable[..., object], arguments: Any
+    ) -> None:
+        peer = self.other
+        delay = self._network.latency(self.endpoint, peer.endpoint) + extra_delay
         due = self._clock.now + delay
-        if due < there._last:
-            due = there._last
-        there._last = due
-        there._queue.append((due, function, arguments))
-        if there._timer is None or not there._timer.pending:
-            there._timer = self._clock.call_at(due, there.pump)
+        if due < peer._last_due:
+            due = peer._last_due
+        peer._last_due = due
+        peer._queue.append((due, function, arguments))
+        if peer._timer is None or not peer._timer.pending:
+            peer._timer = self._clock.call_at(due, peer.pump)
 
     def pump(self) -> None:
-        """Deliver what is due here."""
-        queue, now = self._queue, self._clock.now
+        """Deliver the incoming messages that are due, unless the link is blocked."""
+        queue = self._queue
+        now = self._clock.now
         while queue:
             due, function, arguments = queue[0]
             if due > now:
                 if self._timer is None or not self._timer.pending:
                     self._timer = self._clock.call_at(due, self.pump)
                 return
-            if not self._network.is_open(self.other.party, self.party):
-                if self._held_since is None:
-                    self._held_since = now
+            if not self._network.is_open(self.other.endpoint, self.endpoint):
+                if self._blocked_since is None:
+                    self._blocked_since = now
                 self._channels.hold_up(self)
                 return
-            self._held_since = None
+            self._blocked_since = None
             queue.popleft()
             if not self.closed:
                 function(*arguments)
-        self._held_since = None
+        self._blocked_since = None
 
     @property
     def given_up(self) -> bool:
-        """Whether what was sent from here has been waiting so long that TCP gives up."""
-        since = self.other._held_since
+        """Whether this end's outgoing messages have been blocked for longer than TCP retries."""
+        since = self.other._blocked_since
         return since is not None and self._clock.now - since > GIVEN_UP_AFTER
 
     def close(self) -> None:
-        """This end's process closes it, or has ended."""
+        """Close this end and notify the peer.  This also happens when the process exits."""
         if self.closed:
             return
         self.closed = True
         self._queue.clear()
-        if not self._network.is_open(self.party, self.party):
-            # Without power, what had not left is lost, too.
+        if not self._network.is_open(self.endpoint, self.endpoint):
+            # The host has lost power, so its undelivered messages are lost too.
             self.other._queue.clear()
-        self._queue_there(0.0, self.other._ended, ())
+        self._enqueue_at_peer(0.0, self.other._handle_disconnect, ())
 
-    def _ended(self) -> None:
+    def _handle_disconnect(self) -> None:
         if not self.closed:
             self.closed = True
             self._queue.clear()
@@ -134,18 +139,19 @@ class End:
                 self.on_end()
 
     def reset(self) -> None:
-        """The connection breaks: both ends learn of it, what is on its way is lost."""
+        """Break the connection: drop all undelivered messages, and notify both ends."""
         for end in (self, self.other):
             end._queue.clear()
-            self._clock.call_after(0.0, end._ended)
+            self._clock.call_after(0.0, end._handle_disconnect)
 
 
 class Channel:
-    """The two ends."""
+    """A connection, which consists of the client's end and the server's end."""
 
     __slots__ = ("client", "server")
 
     def __init__(self, channels: Channels, client: str, server: str) -> None:
         self.client = End(channels, client)
         self.server = End(channels, server)
-        self.client.other, self.server.other = self.server, self.client
+        self.client.other = self.server
+        self.server.other = self.client

@@ -1,8 +1,7 @@
-"""Virtual time: a queue of functions to be called, in the order of their times.
+"""Virtual time, implemented as a queue of scheduled calls.
 
-Functions due at the same instant run in the order in which they were asked for, so that a seed
-gives one trace and no other.  Nothing here knows what is simulated, draws anything at random, or
-looks at the real clock.
+Calls that are due at the same instant run in the order in which they were scheduled, so a seed
+always gives the same trace.  This module uses neither random numbers nor the real clock.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ __all__ = ["Clock", "ProcessClock", "Timer"]
 
 
 class Timer:
-    """A call that is due at `time`; `cancel` makes it never happen."""
+    """A scheduled call that is due at `time`."""
 
     __slots__ = ("_arguments", "_function", "time")
 
@@ -29,17 +28,18 @@ class Timer:
 
     @property
     def pending(self) -> bool:
-        """Whether the call is still to come."""
+        """Whether the timer has neither fired nor been cancelled."""
         return self._function is not None
 
     def cancel(self) -> None:
-        """Do not call; without effect once it was called."""
+        """Cancel the call.  This has no effect after the timer has fired."""
         self._function = None
         self._arguments = ()
 
     def fire(self) -> None:
-        """Call now, unless cancelled or called before.  For the clock alone."""
-        function, arguments = self._function, self._arguments
+        """Make the call if it is still pending.  Only the clock may use this method."""
+        function = self._function
+        arguments = self._arguments
         if function is not None:
             self._function = None
             self._arguments = ()
@@ -47,7 +47,7 @@ class Timer:
 
 
 class Clock:
-    """Virtual seconds since the world began.  Only this object moves `now`."""
+    """Counts virtual seconds since the start of the run.  Only this class changes `now`."""
 
     __slots__ = ("_queue", "_sequence", "now")
 
@@ -57,7 +57,7 @@ class Clock:
         self._sequence = 0
 
     def call_at(self, time: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call `function(*arguments)` at `time`; at once, but not from here, if that is past."""
+        """Schedule `function(*arguments)` for `time`, or for now if that time has passed."""
         if time < self.now:
             time = self.now
         timer = Timer(time, function, arguments)
@@ -74,14 +74,14 @@ class Clock:
         return timer
 
     def next_time(self) -> float | None:
-        """When the next call is due; None when nothing is."""
+        """Return when the next call is due, or None if no call is scheduled."""
         queue = self._queue
         while queue and not queue[0][2].pending:
             heappop(queue)
         return queue[0][0] if queue else None
 
     def step(self) -> bool:
-        """Move to the next call and make it.  False when there is none."""
+        """Advance to the next call and make it.  Return False if there is none."""
         if self.next_time() is None:
             return False
         self.now, _, timer = heappop(self._queue)
@@ -89,26 +89,26 @@ class Clock:
         return True
 
     def run_until(self, time: float, *, calls_max: int = 10_000) -> None:
-        """Make every call due up to `time`, and stay there.
+        """Advance to `time`, making every call that is due until then.
 
-        Raises Runaway after at least `calls_max` calls at one time, or a hundred times as many
-        until `time`: some two parts keep each other busy.
+        Raises Runaway if a batch of `calls_max` calls does not advance the time, or if 100 batches
+        do not reach `time`.  That means that components trigger each other endlessly.
         """
         queue = self._queue
         for _ in range(100):
-            stood_at = self.now
+            batch_started_at = self.now
             for _ in range(calls_max):
                 if not queue or queue[0][0] > time:
                     self.now = max(self.now, time)
                     return
                 self.now, _, timer = heappop(queue)
                 timer.fire()
-            if self.now == stood_at:
+            if self.now == batch_started_at:
                 raise Runaway(f"the clock is still at {self.now} after {calls_max} calls")
         raise Runaway(f"the clock has only reached {self.now} after {100 * calls_max} calls")
 
     def run_while(self, condition: Callable[[], object], until: float) -> bool:
-        """Make calls as long as `condition()` holds; whether it ended before `until`."""
+        """Advance while `condition()` holds.  Return False if it still holds at `until`."""
         while condition():
             due = self.next_time()
             if due is None or due > until:
@@ -118,19 +118,18 @@ class Clock:
         return True
 
 
-# Time as one process has it: nothing happens in it while it is stopped, nothing after its end.
-#
-# What would have happened meanwhile happens when it goes on, in the same order.
-
-
 class ProcessClock:
-    """The world's clock, for whatever runs beside the core of one process."""
+    """The clock of one process's adapters.
+
+    Calls that become due while the process is paused run in order when it resumes.  No call runs
+    after it has exited.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._held: deque[tuple[Callable[..., object], Any]] = deque()
+        self._deferred_calls: deque[tuple[Callable[..., object], Any]] = deque()
         self._stopped = False
-        self._ended = False
+        self._exited = False
 
     @property
     def now(self) -> float:
@@ -138,34 +137,34 @@ class ProcessClock:
 
     @property
     def stopped(self) -> bool:
-        """Whether the process stands still."""
+        """Whether the process is paused."""
         return self._stopped
 
     def call_after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call `function(*arguments)` in `delay` seconds, if the process can."""
+        """Pass `function(*arguments)` to `run` in `delay` seconds."""
         return self._clock.call_after(delay, self.run, function, *arguments)
 
     def run(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Something comes to the process: now, when it goes on, or never."""
-        if self._ended:
+        """Call `function(*arguments)` now, or when the process resumes, unless it has exited."""
+        if self._exited:
             return
         if self._stopped:
-            self._held.append((function, arguments))
+            self._deferred_calls.append((function, arguments))
         else:
             function(*arguments)
 
     def stop(self) -> None:
-        """SIGSTOP."""
+        """Pause the process, like SIGSTOP."""
         self._stopped = True
 
     def go_on(self) -> None:
-        """SIGCONT."""
+        """Resume the process, like SIGCONT, and make the deferred calls."""
         self._stopped = False
-        while self._held and not self._stopped:
-            function, arguments = self._held.popleft()
+        while self._deferred_calls and not self._stopped:
+            function, arguments = self._deferred_calls.popleft()
             self.run(function, *arguments)
 
     def end(self) -> None:
-        """The process is gone."""
-        self._ended = True
-        self._held.clear()
+        """Mark the process as exited, and drop the deferred calls."""
+        self._exited = True
+        self._deferred_calls.clear()

@@ -1,8 +1,7 @@
-"""A process around a core, in virtual time: what `statemachine/runtime.py` is to the real daemons.
+"""Runs a controller in virtual time, as `statemachine/runtime.py` does in the real daemons.
 
-Both keep the rules of `statemachine/loop.py`.  The difference is that this one can be killed
-between any two commands, stopped and continued, and that a save takes virtual time.  Nothing here
-knows which core it runs, and no fault is drawn here.
+Both follow the rules of `statemachine/loop.py`.  Here, a save takes virtual time, and the process
+can be paused, resumed, or killed between any two commands.  This module injects no faults itself.
 """
 
 from __future__ import annotations
@@ -36,42 +35,42 @@ R = TypeVar("R")
 
 
 class Store(Protocol[R]):
-    """A record store whose answers take virtual time: `done` is called once, now or later."""
+    """A record store that responds in virtual time.  It calls each `done` once, now or later."""
 
     def load(self, done: Callable[[R | StoreError | None], None], /) -> None:
-        """Read; `done` gets the record, None if there never was one, or what went wrong."""
+        """Read the record.  `done` receives the record, None if there is none, or an error."""
         ...
 
     def save(self, record: R, done: Callable[[StoreError | None], None], /) -> None:
-        """Write over the version last seen; `done` gets None once it is durable."""
+        """Overwrite the version last seen.  `done` receives None once the record is durable."""
         ...
 
     def close(self) -> None:
-        """The process ends in order and gives up its session."""
+        """Close the session, because the process exits normally."""
         ...
 
     def abandon(self) -> None:
-        """The process was killed: nothing is given up, and no `done` is waited for."""
+        """Stop without closing the session, because the process was killed."""
         ...
 
 
 @runtime_checkable
 class ErasableStore(Store[R], Protocol[R]):
-    """A Store whose record can be taken away."""
+    """A Store whose record can be deleted or renamed."""
 
     def delete(self, done: Callable[[StoreError | None], None], /) -> None:
-        """Remove the version last seen; `done` gets None once it is gone."""
+        """Delete the version last seen.  `done` receives None once it is deleted."""
         ...
 
     def put_aside(self, done: Callable[[str | StoreError], None], /) -> None:
-        """Keep what is stored under another name, which `done` gets."""
+        """Rename the stored record.  `done` receives the new name."""
         ...
 
 
 class CoreHost(Generic[M, R]):
-    """Runs one core once: from `start` until Exit or `kill`.
+    """One process that runs a controller, from `start` until Exit or `kill`.
 
-    An exception out of the core goes to `on_error`, and without one to whoever moves the clock.
+    The controller's exceptions go to `on_error`, or else to the caller that advances the clock.
     """
 
     def __init__(
@@ -84,20 +83,20 @@ class CoreHost(Generic[M, R]):
         *,
         offset: float = 0.0,
     ) -> None:
-        """`offset`: how far this process' monotonic clock is ahead of the world's."""
+        """Create a process whose monotonic clock is `offset` seconds ahead of the world's."""
         self.exit_status: int | None = None
         self.exit_reason = ""
         self.steps = 0
         self.before_command: Callable[[Command], bool] | None = None
-        """Asked before each command is released; False kills the process instead."""
+        """A hook that runs before each command is sent.  Returning False kills the process."""
         self.before_save: Callable[[], bool] | None = None
-        """Asked before each save is begun; False kills the process instead."""
+        """A hook that runs before each save.  Returning False kills the process."""
         self.on_exit: Callable[[int, str], None] | None = None
-        """Told after an orderly end, when the ports are closed; not after `kill`."""
+        """A hook that runs after a normal exit has closed the ports, but not after `kill`."""
         self.on_error: Callable[[Event, Exception], None] | None = None
-        """Told of an exception out of the core; the model stands, as in the real runtime."""
+        """A hook for the controller's exceptions.  The model is kept, as in the real runtime."""
         self._clock = clock
-        self._core: Loop[M, R] = Loop(step, model, self._show, self._fail)
+        self._core: Loop[M, R] = Loop(step, model, self._report_step, self._report_error)
         self._store = store
         self._on_step = on_step
         self._offset = offset
@@ -105,30 +104,30 @@ class CoreHost(Generic[M, R]):
         self._ports = Ports()
         self._alive = False
         self._paused = False
-        self._blocked = False
+        self._awaiting_store = False
         self._looping = False
         self._timer: Timer | None = None
-        self._woken: Timer | None = None
+        self._loop_timer: Timer | None = None
         self._turn: Turn[R] | None = None
-        """What is left of the event under way."""
-        self._answer: R | StoreError | None = None
-        """The store's answer to the turn's last request."""
+        """The remaining reads, saves and commands of the current event."""
+        self._store_response: R | StoreError | None = None
+        """The store's response to the turn's last request."""
 
-    # Its life
+    # Lifecycle
 
     @property
     def model(self) -> M:
-        """The core's state as of the last step whose save was confirmed."""
+        """The controller's state after the last step whose save was confirmed."""
         return self._core.model
 
     @property
     def now(self) -> float:
-        """What this process' monotonic clock says."""
+        """The time on this process's monotonic clock."""
         return self._clock.now + self._offset
 
     @property
     def running(self) -> bool:
-        """From `start` until the end; also while paused."""
+        """Whether the process is alive, even if it is paused."""
         return self._alive
 
     @property
@@ -136,155 +135,163 @@ class CoreHost(Generic[M, R]):
         return self._paused
 
     def attach(self, port: CommandPort[Command]) -> None:
-        """Give `port` the commands it carries out.  Raises ValueError if another has one."""
+        """Route the commands that `port` handles to it.  Raises ValueError if ports overlap."""
         self._ports.attach(port)
 
     def start(self, first: Event) -> None:
-        """Begin, with this event."""
+        """Start the process, and queue its first event."""
         self._alive = True
         self.post(first)
 
     def post(self, event: Event) -> None:
-        """Queue an event; nothing happens before the caller has returned."""
+        """Queue an event.  It is processed only after the caller has returned."""
         if self._alive:
             self._events.append(event)
-            self._wake()
+            self._schedule_loop()
 
     def kill(self) -> None:
-        """End at once, as by SIGKILL: what was not released never is, what was stays under way."""
+        """Kill the process, like SIGKILL.  Commands already sent may still take effect."""
         if self._alive:
-            self._end()
+            self._shut_down()
             self._store.abandon()
 
     def pause(self) -> None:
-        """Stop, as by SIGSTOP: connections stay up, what comes is kept, no timer fires."""
+        """Pause the process, like SIGSTOP.  Connections stay open, and events and timers wait."""
         self._paused = True
 
     def resume(self) -> None:
-        """Go on, as by SIGCONT."""
+        """Resume the process, like SIGCONT."""
         self._paused = False
-        self._wake()
+        self._schedule_loop()
 
-    def _end(self) -> None:
+    def _shut_down(self) -> None:
         self._alive = False
         self._events.clear()
         self._core.urgent.clear()
         self._turn = None
-        for timer in (self._timer, self._woken):
+        for timer in (self._timer, self._loop_timer):
             if timer is not None:
                 timer.cancel()
         self._ports.close()
 
     # The loop
 
-    def _wake(self) -> None:
-        if self._alive and not self._looping and (self._woken is None or not self._woken.pending):
-            self._woken = self._clock.call_after(0.0, self._loop)
+    def _schedule_loop(self) -> None:
+        if (
+            self._alive
+            and not self._looping
+            and (self._loop_timer is None or not self._loop_timer.pending)
+        ):
+            self._loop_timer = self._clock.call_after(0.0, self._loop)
 
     @property
-    def _can_go_on(self) -> bool:
-        return self._alive and not self._paused and not self._blocked
+    def _runnable(self) -> bool:
+        return self._alive and not self._paused and not self._awaiting_store
 
     def _loop(self) -> None:
-        """Do all there is to do until something must be waited for."""
+        """Process events until none is left, or the process has to wait."""
         self._looping = True
         try:
-            while self._can_go_on:
+            while self._runnable:
                 if self._turn is not None:
-                    self._go_on(self._turn)
+                    self._advance_turn(self._turn)
                 elif self._core.urgent:
-                    self._take(self._core.urgent.popleft(), self.now)
+                    self._begin_turn(self._core.urgent.popleft(), self.now)
                 elif self._events:
-                    self._take(self._events.popleft(), self.now)
+                    self._begin_turn(self._events.popleft(), self.now)
                 else:
                     break
         finally:
             self._looping = False
-        if self._can_go_on:
+        if self._runnable:
             self._set_timer()
 
     def _set_timer(self) -> None:
-        timer, wake_at = self._timer, self._core.wake_at
+        """Schedule the controller's timer, converting its time to the world's clock."""
+        timer = self._timer
+        wake_at = self._core.wake_at
         due = None if wake_at is None else max(self._clock.now, wake_at - self._offset)
         if timer is not None and timer.pending:
             if timer.time == due:
                 return
             timer.cancel()
-        self._timer = None if due is None else self._clock.call_at(due, self._time)
+        self._timer = None if due is None else self._clock.call_at(due, self._on_timer)
 
-    def _time(self) -> None:
+    def _on_timer(self) -> None:
         wake_at = self._core.wake_at
-        if not self._can_go_on or wake_at is None:
-            return  # set again when the process goes on
+        if not self._runnable or wake_at is None:
+            return  # `_loop` sets the timer again when the process continues
         if not self._events and not self._core.urgent:
-            # Not before the moment that was asked for, whatever became of it in subtractions.
-            self._take(TimerFired(), max(self.now, wake_at))
+            # Rounding errors from the offset must not make the timer fire before `wake_at`.
+            self._begin_turn(TimerFired(), max(self.now, wake_at))
         self._loop()
 
-    def _take(self, event: Event, now: float) -> None:
+    def _begin_turn(self, event: Event, now: float) -> None:
         self.steps += 1
         self._turn = self._core.take(event, now)
 
-    def _go_on(self, turn: Turn[R]) -> None:
-        """Do the next thing that the event under way asks for, or end its turn."""
-        answer, self._answer = self._answer, None
+    def _advance_turn(self, turn: Turn[R]) -> None:
+        """Start the current event's next read, save or command, or finish the event."""
+        response, self._store_response = self._store_response, None
         try:
-            asked = turn.send(answer)
+            request = turn.send(response)
         except StopIteration:
             self._turn = None
             if self.exit_status is not None and self._alive:
-                self._leave(self.exit_status)
+                self._exit(self.exit_status)
             return
-        if isinstance(asked, Read):
-            self._blocked = True
-            self._store.load(self._store_answered)
+        if isinstance(request, Read):
+            self._awaiting_store = True
+            self._store.load(self._on_store_response)
             return
-        if isinstance(asked, Save):
+        if isinstance(request, Save):
             if self.before_save is not None and not self.before_save():
                 self.kill()
             else:
-                self._blocked = True
-                self._store.save(asked.record, self._store_answered)
+                self._awaiting_store = True
+                self._store.save(request.record, self._on_store_response)
             return
-        if self.before_command is not None and not self.before_command(asked):
+        if self.before_command is not None and not self.before_command(request):
             self.kill()
         if self._alive:
-            self._release(asked)
+            self._dispatch(request)
 
-    def _show(self, event: Event, before: M, step: Step[M, R]) -> None:
+    def _report_step(self, event: Event, before: M, step: Step[M, R]) -> None:
         if self._on_step is not None:
             self._on_step(event, before, step)
 
-    def _fail(self, event: Event, error: Exception) -> None:
+    def _report_error(self, event: Event, error: Exception) -> None:
         if self.on_error is None:
             raise error
         self.on_error(event, error)
 
-    def _store_answered(self, answer: R | StoreError | None) -> None:
+    def _on_store_response(self, response: R | StoreError | None) -> None:
         if self._alive:
-            self._answer = answer
+            self._store_response = response
             self._unblock()
 
     def _unblock(self) -> None:
-        self._blocked = False
-        self._wake()
+        self._awaiting_store = False
+        self._schedule_loop()
 
     # Commands
 
-    def _release(self, command: Command) -> None:
+    def _dispatch(self, command: Command) -> None:
+        """Handle a store command or Exit here, and pass any other command to its port."""
         if isinstance(command, LoadRecord):
-            self._blocked = True
-            self._store.load(self._load_ended)
+            self._awaiting_store = True
+            self._store.load(self._on_loaded)
         elif isinstance(command, DeleteRecord | PutRecordAside):
             self._erase(command)
         elif isinstance(command, Exit):
-            self.exit_status, self.exit_reason = command.status, command.reason
+            self.exit_status = command.status
+            self.exit_reason = command.reason
         elif (failure := self._ports.submit(command)) is not None:
             self.post(failure)
 
-    def _load_ended(self, answer: R | StoreError | None) -> None:
+    def _on_loaded(self, response: R | StoreError | None) -> None:
         if self._alive:
-            self.post(self._core.handle_load_result(answer))
+            self.post(self._core.handle_load_result(response))
             self._unblock()
 
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
@@ -292,17 +299,17 @@ class CoreHost(Generic[M, R]):
         if not isinstance(store, ErasableStore):
             self.post(CommandFailed(command=command, reason="this store cannot remove records"))
             return
-        self._blocked = True
+        self._awaiting_store = True
         erase = store.delete if isinstance(command, DeleteRecord) else store.put_aside
-        erase(partial(self._erase_ended, command))
+        erase(partial(self._on_erased, command))
 
-    def _erase_ended(self, command: Command, answer: str | StoreError | None) -> None:
+    def _on_erased(self, command: Command, response: str | StoreError | None) -> None:
         if self._alive:
-            self._core.handle_erase_result(command, answer)
+            self._core.handle_erase_result(command, response)
             self._unblock()
 
-    def _leave(self, status: int) -> None:
-        self._end()
+    def _exit(self, status: int) -> None:
+        self._shut_down()
         self._store.close()
         if self.on_exit is not None:
             self.on_exit(status, self.exit_reason)

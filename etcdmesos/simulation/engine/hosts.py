@@ -1,7 +1,7 @@
-"""Hosts: a name on the network, the processes that run there, and a disk that outlives them.
+"""Simulates machines, their disks, and the supervised processes on them.
 
-A disk is a table of paths; what lies at a path is whatever the simulated program keeps there, and
-can be renamed, copied and deleted as a whole.  What a program decides is not looked into here.
+A disk maps paths to objects, such as an etcd data directory.  Each object is renamed, copied or
+deleted as a whole, and outlives the process that wrote it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from etcdmesos.statemachine.step import Command, Event, TimerFired
 __all__ = ["Disk", "Host", "Hosts", "OnDisk", "Process", "Supervised"]
 
 FSYNC = (0.0005, 0.003)
-"""Seconds of one fsync on a good disk: between these, drawn evenly."""
+"""The range from which the duration of an fsync on a healthy disk is drawn uniformly."""
 RECOVERS_WITHIN = 0.25
 """A delayed fsync ends at most this many seconds after its disk has recovered."""
 STARVED_PERIOD = 0.5
@@ -31,27 +31,27 @@ STARVED_SLICE = 0.05
 
 
 class OnDisk(Protocol):
-    """What can lie on a disk."""
+    """An object that can be stored on a disk."""
 
     def copy(self) -> OnDisk:
-        """An independent copy, as `cp -r` makes one."""
+        """Return an independent copy, like `cp -r`."""
         ...
 
 
 class Process(Protocol):
-    """What runs on a host."""
+    """A process on a host."""
 
     @property
     def running(self) -> bool: ...
 
     def kill(self) -> None:
-        """End it as SIGKILL does."""
+        """Kill the process, like SIGKILL."""
         ...
 
 
 @define(eq=False)
 class Disk:
-    """Paths and what lies there, and how long it takes to make something durable."""
+    """A host's files by path, and the speed at which it syncs them."""
 
     clock: Clock = field(repr=False)
     random: Random = field(repr=False)
@@ -62,9 +62,9 @@ class Disk:
     delay: float = 0.0
     """`sync` takes this many seconds more.  The delay is infinite while the disk hangs."""
     full: bool = False
-    """There is room for no further snapshot or copy."""
+    """Whether the disk lacks the space for another snapshot or copy."""
     on_delete: Callable[[str, OnDisk], None] | None = field(default=None, repr=False)
-    """Told of what was deleted, and where it was."""
+    """A hook that receives the path and the content of each deleted entry."""
     taken_over: set[str] = field(factory=set, init=False)
     """The paths from which a later task has taken the data, leaving a note in their sandbox."""
     orphaned: set[str] = field(factory=set, init=False)
@@ -79,7 +79,7 @@ class Disk:
         self._content.clear()
 
     def mount(self) -> list[OnDisk]:
-        """Show what was hidden, and return it."""
+        """Make the hidden contents visible again, and return them."""
         hidden, self._hidden = self._hidden, {}
         self._content = {**hidden, **self._content}
         return list(hidden.values())
@@ -91,56 +91,58 @@ class Disk:
     def orphan(self, folder: str) -> None:
         """Drop what is hidden below a folder that Mesos has forgotten: no task can reach it."""
         self.orphaned.add(folder)
-        below = f"{folder}/"
-        self._hidden = {path: x for path, x in self._hidden.items() if not path.startswith(below)}
+        prefix = f"{folder}/"
+        self._hidden = {
+            path: content for path, content in self._hidden.items() if not path.startswith(prefix)
+        }
 
     def link(self, folder: str, target: str) -> None:
-        """Make a symbolic link of one folder to another."""
+        """Make `folder` a symbolic link to `target`."""
         self._links[folder] = target
 
     def real(self, path: str) -> str:
-        """`path` without symbolic links."""
+        """Return `path` with its symbolic link resolved."""
         for folder, target in self._links.items():
             if path.startswith(f"{folder}/"):
                 return target + path[len(folder) :]
         return path
 
     def read(self, path: str) -> OnDisk | None:
-        """What lies at a path; None when nothing does."""
+        """Return the content at `path`, or None if there is none."""
         return self._content.get(self.real(path))
 
     def write(self, path: str, content: OnDisk) -> None:
-        """Put something at a path.  Raises ImpossibleWorld over something else."""
+        """Store `content` at `path`.  Raises ImpossibleWorld if other content is there."""
         path = self.real(path)
         if path in self._content and self._content[path] is not content:
             raise ImpossibleWorld(f"{path} exists")
         self._content[path] = content
 
     def rename(self, path: str, new_path: str) -> None:
-        """Move what lies at a path; a process that has it open goes on with it."""
+        """Move the content at `path`.  A process that has it open keeps using it."""
         self.write(new_path, self._content[self.real(path)])
         del self._content[self.real(path)]
 
     def copy(self, path: str, new_path: str) -> None:
-        """An independent copy at another path."""
+        """Store an independent copy of the content of `path` at `new_path`."""
         self.write(new_path, self._content[self.real(path)].copy())
 
     def delete(self, path: str) -> None:
-        """Forget what lies at a path, if anything."""
+        """Delete the content at `path`, if there is any."""
         content = self._content.pop(self.real(path), None)
         if content is not None and self.on_delete is not None:
             self.on_delete(self.real(path), content)
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """Where something lies, sorted."""
+        """The sorted paths of all visible contents."""
         return tuple(sorted(self._content))
 
     def fsync_seconds(self) -> float:
-        """How long an fsync that begins now takes, drawn anew each time."""
-        least, most = FSYNC
-        drawn = (least + (most - least) * self.random.random()) * self.slowness
-        return max(0.0, self.stalled_until - self.clock.now) + drawn
+        """Draw the duration of an fsync that starts now."""
+        shortest, longest = FSYNC
+        seconds = (shortest + (longest - shortest) * self.random.random()) * self.slowness
+        return max(0.0, self.stalled_until - self.clock.now) + seconds
 
     @property
     def impaired(self) -> bool:
@@ -169,7 +171,7 @@ class Host:
     network: Network = field(repr=False)
     up: bool = True
     processes: list[Process] = field(factory=list, repr=False)
-    """What was started here and has not ended; in order of start."""
+    """The running processes, in the order in which they started."""
     address: str = Factory(lambda self: self.name, takes_self=True)
     """An etcd on this machine can listen only at this address."""
     starved: bool = False
@@ -187,15 +189,15 @@ class Host:
         return self.next_run(now) - now
 
     def power_off(self) -> None:
-        """Everything that runs here ends at once; the disk keeps what was made durable."""
-        # Off the network first: the dead can't tell anybody that they are.
+        """Kill all processes at once.  The disk keeps the data that was synced."""
+        # Leave the network first, so that the killed processes cannot notify their peers.
         self.up = False
         self.network.set_down(self.name, True)
         for process in tuple(self.processes):
             process.kill()
 
     def power_on(self) -> None:
-        """The machine is back, with nothing running."""
+        """Turn the machine on, without starting any process."""
         self.up = True
         self.network.set_down(self.name, False)
 
@@ -210,7 +212,7 @@ class Hosts:
         self._hosts: dict[str, Host] = {}
 
     def add(self, name: str) -> Host:
-        """A new machine that is up."""
+        """Add a machine that is powered on, and return it."""
         self._network.add_party(name)
         host = Host(name, Disk(self._clock, self._random), self._network)
         self._hosts[name] = host
@@ -220,7 +222,7 @@ class Hosts:
         return self._hosts[name]
 
     def all(self) -> tuple[Host, ...]:
-        """Every machine, up or not."""
+        """Return all machines, including those that are off."""
         return tuple(self._hosts.values())
 
 
@@ -228,16 +230,16 @@ M = TypeVar("M")
 R = TypeVar("R")
 
 GO_ON_WITHIN = 0.02
-"""Seconds within which the threads of a stopped process go on, one before the other."""
+"""After SIGCONT, the adapters' threads resume up to this much later than the controller."""
 STEPS_MAX = 400
-"""In one virtual second; more is a loop."""
+"""More steps than this in one virtual second count as an endless loop."""
 
 
 class Supervised(Generic[M, R]):
-    """The processes of one program on one machine, each with a new model.
+    """A program on one machine, which a supervisor restarts with a new model whenever it exits.
 
-    A supervisor starts the next one when one has ended.  A process can be killed between any two of
-    its commands and of its saves, stopped and continued.  A subclass says what is in each.
+    Its process can be paused, resumed, or killed before any command or save.  A subclass implements
+    `_create_process`.
     """
 
     name = "program"
@@ -248,33 +250,33 @@ class Supervised(Generic[M, R]):
         """The number of the process that runs, or ran last."""
         self.supervised = True
         self.last_exit = ""
-        """How the last orderly end was explained."""
+        """The status and the reason of the last normal exit."""
         self._world = world
         self._core: CoreHost[M, R] | None = None
         self._clock: ProcessClock | None = None
-        """Of all in the process but its core."""
-        self._crash: Callable[[Command], bool] | None = None
-        self._saves_left: int | None = None
-        self._crash_in: float | None = None
+        """The clock of the process's adapters."""
+        self._crash_condition: Callable[[Command], bool] | None = None
+        self._saves_until_crash: int | None = None
+        self._crash_delay: float | None = None
         self._steps_before = 0
-        self._second = (0, 0)
+        self._steps_in_second = (0, 0)
 
     def _make(self, clock: ProcessClock) -> CoreHost[M, R]:
-        """What runs in the next process, with its ports."""
+        """Return a new process with its controller and its ports."""
         raise NotImplementedError
 
     def _begun(self, core: CoreHost[M, R], clock: ProcessClock) -> None:
-        """A process is there, and about to do its first step."""
+        """Let a subclass act before a new process takes its first step."""
 
     def _released(self, command: Command) -> None:
-        """The running process lets go of a command."""
+        """Let a subclass observe a command that the process sends."""
 
     def _saves(self) -> None:
-        """The running process is about to save."""
+        """Let a subclass act just before the process saves its record."""
 
     @property
     def running(self) -> bool:
-        """Whether a process exists, stopped or not."""
+        """Whether a process is alive, even if it is paused."""
         return self._core is not None and self._core.running
 
     @property
@@ -283,117 +285,124 @@ class Supervised(Generic[M, R]):
 
     @property
     def model(self) -> M | None:
-        """The running process' model."""
+        """The running process's model, or None if no process runs."""
         return self._core.model if self._core is not None and self._core.running else None
 
     @property
     def now(self) -> float:
-        """What the running process' clock says."""
+        """The time on the latest process's clock."""
         return self._core.now if self._core is not None else self._world.clock.now
 
     @property
     def steps(self) -> int:
-        """Steps of all processes so far."""
+        """The total number of steps of all processes so far."""
         return self._steps_before + (self._core.steps if self._core is not None else 0)
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
-        """Start a process, unless one runs or the machine is off."""
+        """Start a process, unless one runs, the machine is off or the supervisor is disabled."""
         if self.running or not self.host.up or not self.supervised:
             return
         self._steps_before = self.steps
         self.process = self._world.next_process()
-        self._crash = self._saves_left = None
+        self._crash_condition = self._saves_until_crash = None
         self._clock = ProcessClock(self._world.clock)
         self._core = core = self._make(self._clock)
         core.before_command = self._before_command
         core.before_save = self._before_save
-        core.on_exit = self._exited
+        core.on_exit = self._on_exit
         self.host.processes.append(self)
         self._say(f"starts on {self.host.name}")
         self._begun(core, self._clock)
         core.start(TimerFired())
 
     def kill(self, downtime: float = QUICK_RESTART) -> None:
-        """SIGKILL.  The supervisor starts the next process after `downtime` seconds."""
+        """Kill the process.  The supervisor starts the next one after `downtime` seconds."""
         if self._core is not None and self.running:
             self._core.kill()
             self._ended("killed", downtime)
 
     def post(self, event: Event) -> None:
-        """Have an event arrive at the running process."""
+        """Deliver an event to the process, if it is running."""
         if self._core is not None:
             self._core.post(event)
 
     def pause(self) -> None:
-        """SIGSTOP."""
+        """Pause the process, like SIGSTOP."""
         if self._core is not None and self._clock is not None:
             self._core.pause()
             self._clock.stop()
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Resume the process, like SIGCONT."""
         if self._core is not None and self._clock is not None and self.paused:
-            random, clock = self._world.random, self._world.clock
+            random = self._world.random
+            clock = self._world.clock
             clock.call_after(random.uniform(0.0, GO_ON_WITHIN), self._clock.go_on)
             self._core.resume()
 
     def crash_before(self, condition: Callable[[Command], bool]) -> None:
         """Kill the running process before the first command for which the condition holds."""
-        self._crash = condition
+        self._crash_condition = condition
 
     def crash_at_save(self, number: int, seconds: float | None) -> None:
-        """Kill the running process right before its `number`-th save from now on, or in so many
-        seconds after that was begun."""
-        self._saves_left, self._crash_in = number, seconds
+        """Kill the running process at its `number`-th save from now.
 
-    # The process' inside, watched
+        It dies `seconds` after the save starts, or just before the save if `seconds` is None.
+        """
+        self._saves_until_crash = number
+        self._crash_delay = seconds
+
+    # Hooks that the process calls
 
     def _count(self, now: float) -> None:
-        """Call this in each step."""
-        second, steps = self._second
-        self._second = (int(now), steps + 1 if second == int(now) else 1)
+        """Count one step.  Raises Runaway after too many steps within the same second."""
+        second, steps = self._steps_in_second
+        self._steps_in_second = (int(now), steps + 1 if second == int(now) else 1)
         if steps > STEPS_MAX:
             raise Runaway(f"{self.name} {self.process} takes {steps} steps within one second")
 
     def _before_command(self, command: Command) -> bool:
-        if self._crash is not None and self._crash(command):
-            self._crash = None
-            # The core ends itself when told so; what its end means is the same as for `kill`.
+        """Return False if the process must crash instead of sending `command`."""
+        if self._crash_condition is not None and self._crash_condition(command):
+            self._crash_condition = None
+            # CoreHost kills itself when this returns False.  Then clean up as `kill` does.
             self._world.clock.call_after(0.0, self._ended, "crashed between two commands")
             return False
         self._released(command)
         return True
 
     def _before_save(self) -> bool:
+        """Count down to a planned crash.  Return False if it happens before this save."""
         self._saves()
-        if self._saves_left is None:
+        if self._saves_until_crash is None:
             return True
-        self._saves_left -= 1
-        if self._saves_left > 0:
+        self._saves_until_crash -= 1
+        if self._saves_until_crash > 0:
             return True
-        self._saves_left = None
-        if self._crash_in is None:
+        self._saves_until_crash = None
+        if self._crash_delay is None:
             self._world.clock.call_after(0.0, self._ended, "crashed before a save")
             return False
-        self._world.clock.call_after(self._crash_in, self._kill_process, self.process)
+        self._world.clock.call_after(self._crash_delay, self._kill_if_current, self.process)
         return True
 
-    def _kill_process(self, process: int) -> None:
+    def _kill_if_current(self, process: int) -> None:
         if process == self.process:
             self.kill()
 
-    def _exited(self, status: int, reason: str) -> None:
+    def _on_exit(self, status: int, reason: str) -> None:
         self.last_exit = f"exit {status}: {reason}" if reason else f"exit {status}"
         self._ended(self.last_exit)
 
-    def _ended(self, how: str, downtime: float = QUICK_RESTART) -> None:
+    def _ended(self, reason: str, downtime: float = QUICK_RESTART) -> None:
+        """Trace why the process ended, and schedule its restart after `downtime` seconds."""
         if self in self.host.processes:
             self.host.processes.remove(self)
-        self._say(how)
+        self._say(reason)
         if self.supervised:
             self._world.clock.call_after(downtime, self.start)
 
-    def _say(self, what: str) -> None:
-        self._world.say(f"{self.name} {self.process}", what)
+    def _say(self, message: str) -> None:
+        self._world.say(f"{self.name} {self.process}", message)

@@ -1,11 +1,10 @@
-"""The network between named parties: cuts, slow links, lost and late messages, calls.
+"""Simulates the network: cut and slow links, lost and late messages, and calls.
 
-A party is a host or a service.  What is sent arrives after a drawn latency, unless the way is cut
-when it is sent or when it would arrive.  Nothing here knows what is said, and nothing is retried.
+An endpoint is a named host or service, and a link leads from one endpoint to another.  A message
+arrives after a random latency, unless its link is cut when it is sent or when it would arrive.
 
-Calls behave like TCP: a refused connection, a connection that never comes about, and a connection
-that breaks or stays silent after the request has left are different outcomes, because a caller
-learns different things from them.
+Calls fail as they do over TCP.  A refused connection, a connect timeout, a broken connection and a
+response timeout are separate outcomes, because a caller learns different things from them.
 """
 
 from __future__ import annotations
@@ -24,24 +23,24 @@ from etcdmesos.simulation.judging import ImpossibleWorld
 __all__ = ["CallFailure", "Exchange", "Fate", "Listener", "Message", "Network", "address_of"]
 
 LATENCY = (0.0002, 0.001)
-"""Seconds one way within a data centre: between these, drawn evenly."""
+"""The range from which the one-way latency within a data centre is drawn uniformly."""
 
 
 class CallFailure(enum.Enum):
     """How a call ended without an answer."""
 
     REFUSED = "connection refused"
-    """The host is there and nobody listens: the request never left."""
+    """The host is up, but no process listens on the port.  The request had no effect."""
     NO_CONNECTION = "no connection"
-    """No connection came about in time: the request never left."""
+    """The attempt to connect timed out.  The request had no effect."""
     BROKEN = "the connection was cut before the answer was complete"
-    """The process at the other end died, having done what was asked or not."""
+    """The server process died.  The request may have taken effect."""
     NO_ANSWER = "no answer"
-    """Sent, and nothing came back in time: done, not done, or to be done later."""
+    """The response timed out.  The request may have taken effect, or may still do so."""
 
 
 class Message(enum.Enum):
-    """What kind of thing is on its way; for the fault layer to choose by."""
+    """The kind of a message, which lets a fault affect only some messages."""
 
     PEER = "peer"
     REQUEST = "request"
@@ -49,20 +48,23 @@ class Message(enum.Enum):
 
 
 Fate = Callable[[Message, str, str], float | None]
-"""Decides over one message from source to target: None loses it, a number delays it by seconds."""
+"""A hook that takes a message's kind, source and target.
+
+It returns an extra delay in seconds, or None to drop the message.
+"""
 
 
 class Listener(Protocol):
-    """A process that takes calls at an address."""
+    """A process that accepts calls at an address."""
 
     def receive(self, request: Any, exchange: Exchange) -> None:
-        """Take a request; answer through `exchange.reply`, now, later or never."""
+        """Handle a request.  Respond through `exchange.reply` now, later or never."""
         ...
 
 
 @define(eq=False)
 class Exchange:
-    """One call, from its sending until its outcome; told exactly once."""
+    """One call in progress.  The caller receives its outcome exactly once."""
 
     network: Network = field(repr=False)
     source: str
@@ -71,7 +73,7 @@ class Exchange:
     deadline: float
     _done: Callable[[Any], None] | None = field(repr=False)
     _timer: Timer | None = field(default=None, repr=False)
-    _silence: CallFailure = CallFailure.NO_CONNECTION
+    _timeout_failure: CallFailure = CallFailure.NO_CONNECTION
 
     @property
     def open(self) -> bool:
@@ -79,15 +81,16 @@ class Exchange:
         return self._done is not None
 
     def reply(self, answer: Any) -> None:
-        """Send the answer back; it may be lost on the way."""
+        """Send the response to the caller.  The network may lose it."""
         network = self.network
-        network.deliver(self.target, self.source, self._end, answer, message=Message.REPLY)
+        network.deliver(self.target, self.source, self._finish, answer, message=Message.REPLY)
 
     def reset(self) -> None:
-        """The process at the other end is gone; a connection that still stands tells the caller."""
+        """Report a broken connection to the caller, because the server process has died."""
         self.reply(CallFailure.BROKEN)
 
-    def _end(self, outcome: Any) -> None:
+    def _finish(self, outcome: Any) -> None:
+        """Pass `outcome` to the caller, unless the call has already finished."""
         if self._done is None:
             return
         done, self._done = self._done, None
@@ -96,124 +99,128 @@ class Exchange:
         done(outcome)
 
     def _time_out(self) -> None:
-        self._end(self._silence)
+        self._finish(self._timeout_failure)
 
 
 class Network:
-    """All parties and the ways between them."""
+    """All endpoints and the links between them."""
 
     def __init__(self, clock: Clock, random: Random) -> None:
         self.clock = clock
         self.random = random
         self.fate: Fate | None = None
         self.late_probability = 0.0
-        """How often a message lost to a cut is kept by TCP and arrives after all when it heals."""
+        """The probability that TCP retransmits a message once its cut link heals."""
         self.late_within = 15.0
-        """Seconds after which TCP gives a message up."""
+        """The seconds after which TCP stops retransmitting a message."""
         self.on_change: list[Callable[[], None]] = []
-        """Called after every change of the ways, in order."""
+        """The hooks to call when links are cut or healed, or an endpoint goes down or up."""
         self._down: dict[str, bool] = {}
         self._cut: dict[tuple[str, str], bool] = {}
         self._slow: dict[tuple[str, str], float] = {}
-        self._held: dict[tuple[str, str], list[tuple[float, Callable[..., object], Any]]] = {}
+        self._retransmissions: dict[
+            tuple[str, str], list[tuple[float, Callable[..., object], Any]]
+        ] = {}
         self._listeners: dict[tuple[str, int], Listener] = {}
-        self._owners: dict[str, str] = {}
+        self._endpoint_by_address: dict[str, str] = {}
 
-    # Parties
+    # Endpoints
 
     def add_party(self, name: str) -> None:
-        """A new party, connected to all.  Raises ImpossibleWorld if the name is taken."""
+        """Add an endpoint that reaches all others.  Raises ImpossibleWorld if it exists."""
         if name in self._down:
-            raise ImpossibleWorld(f"two parties called {name!r}")
+            raise ImpossibleWorld(f"two endpoints called {name!r}")
         self._down[name] = False
 
     @property
     def parties(self) -> tuple[str, ...]:
-        """All names, in the order in which they were added."""
+        """The names of all endpoints, in the order in which they were added."""
         return tuple(self._down)
 
-    def new_address(self, party: str) -> str:
-        """Return an unused address that leads to `party`.  Its first address is its name."""
-        address = f"{party}.net-{len(self._owners) + 1}"
-        self._owners[address] = party
+    def new_address(self, endpoint: str) -> str:
+        """Return an unused address that leads to `endpoint`.  Its first address is its name."""
+        address = f"{endpoint}.net-{len(self._endpoint_by_address) + 1}"
+        self._endpoint_by_address[address] = endpoint
         return address
 
     def party_at(self, address: str) -> str:
-        """Return the party that `address` leads to."""
-        return self._owners.get(address, address)
+        """Return the endpoint that `address` leads to."""
+        return self._endpoint_by_address.get(address, address)
 
-    def set_down(self, party: str, down: bool) -> None:
-        """A party without power sends and receives nothing, not even a refusal."""
-        if self._down[party] != down:
-            self._down[party] = down
-            self._changed()
+    def set_down(self, endpoint: str, down: bool) -> None:
+        """Turn an endpoint off or on.  While it is off, it does not even refuse connections."""
+        if self._down[endpoint] != down:
+            self._down[endpoint] = down
+            self._notify_change()
 
-    # Ways
+    # Links
 
     def cut(self, source: str, target: str, *, one_way: bool = False) -> None:
-        """Let nothing through from source to target, nor back unless `one_way`."""
+        """Block traffic from `source` to `target`, and also the reverse unless `one_way`."""
         self._set_cuts(
             [(source, target)] if one_way else [(source, target), (target, source)], True
         )
 
     def heal(self, source: str, target: str, *, one_way: bool = False) -> None:
         """Undo `cut`."""
-        ways = [(source, target)] if one_way else [(source, target), (target, source)]
-        self._set_cuts(ways, False)
+        links = [(source, target)] if one_way else [(source, target), (target, source)]
+        self._set_cuts(links, False)
 
-    def isolate(self, party: str) -> None:
-        """Cut a party off from every other."""
-        others = [other for other in self._down if other != party]
-        self._set_cuts([way for o in others for way in ((party, o), (o, party))], True)
+    def isolate(self, endpoint: str) -> None:
+        """Cut all links to and from `endpoint`."""
+        others = [other for other in self._down if other != endpoint]
+        self._set_cuts(
+            [link for other in others for link in ((endpoint, other), (other, endpoint))], True
+        )
 
     def partition(self, *groups: tuple[str, ...]) -> None:
-        """Cut every way between two of the groups; ways within a group stay as they are."""
-        ways = [
-            way
+        """Cut all links between different groups.  Links within a group do not change."""
+        links = [
+            link
             for number, group in enumerate(groups)
             for other in groups[number + 1 :]
             for a in group
             for b in other
-            for way in ((a, b), (b, a))
+            for link in ((a, b), (b, a))
         ]
-        self._set_cuts(ways, True)
+        self._set_cuts(links, True)
 
     def heal_all(self) -> None:
-        """Undo every cut and every slowness; parties that are down stay down."""
+        """Repair all cut and slow links.  Endpoints that are down stay down."""
         self._slow.clear()
         self._set_cuts(list(self._cut), False)
 
     def slow(self, a: str, b: str, seconds: float) -> None:
-        """Add this much latency both ways; 0 takes it away."""
+        """Set the extra latency between `a` and `b`, in both directions."""
         self._slow[a, b] = self._slow[b, a] = seconds
 
     def is_open(self, source: str, target: str) -> bool:
-        """Whether something sent now from source to target is on its way."""
+        """Return whether `source` can send to `target` now."""
         if self._down[source] or self._down[target]:
             return False
         return source == target or (source, target) not in self._cut
 
     def is_cut(self, a: str, b: str) -> bool:
-        """Whether a way between the two is cut, whether they have power or not."""
+        """Return whether the link between `a` and `b` is cut in either direction."""
         return (a, b) in self._cut or (b, a) in self._cut
 
     def impaired(self) -> set[tuple[str, str]]:
-        """The pairs of parties, each sorted, between which a way is cut or slow."""
-        slow = (way for way, seconds in self._slow.items() if seconds)
-        return {(min(way), max(way)) for way in (*self._cut, *slow)}
+        """Return the pairs of endpoints whose link is cut or slow.  Each pair is sorted."""
+        slow = (link for link, seconds in self._slow.items() if seconds)
+        return {(min(link), max(link)) for link in (*self._cut, *slow)}
 
     def connected(self, a: str, b: str) -> bool:
-        """Whether a TCP connection can live between the two: it needs both ways.
+        """Return whether a TCP connection between `a` and `b` can work.
 
-        With one way cut, acknowledgements stop, and soon after them the other way too.
+        It needs both directions, because a sender stalls when acknowledgements stop.
         """
         return self.is_open(a, b) and self.is_open(b, a)
 
     def latency(self, source: str, target: str) -> float:
-        """Seconds that a message takes, drawn anew each time."""
-        least, most = LATENCY
-        drawn = least + (most - least) * self.random.random()
-        return drawn + self._slow.get((source, target), 0.0) if self._slow else drawn
+        """Draw the seconds that a message takes from `source` to `target`."""
+        shortest, longest = LATENCY
+        seconds = shortest + (longest - shortest) * self.random.random()
+        return seconds + self._slow.get((source, target), 0.0) if self._slow else seconds
 
     # Messages
 
@@ -229,10 +236,10 @@ class Network:
         clock = self.clock
         arrival = clock.now + self.latency(source, target)
         if self.fate is not None:
-            extra = self.fate(message, source, target)
-            if extra is None:
+            extra_delay = self.fate(message, source, target)
+            if extra_delay is None:
                 return
-            arrival += extra
+            arrival += extra_delay
         if self.is_open(source, target):
             clock.call_at(arrival, self._arrive, source, target, function, arguments)
         else:
@@ -241,7 +248,7 @@ class Network:
     def _arrive(
         self, source: str, target: str, function: Callable[..., object], arguments: Any
     ) -> None:
-        # `is_open`, written out: this is the busiest line of the simulation.
+        # `is_open` is inlined, because this is the hottest code of the simulation.
         down = self._down
         if (source, target) in self._cut or down[source] or down[target]:
             self._lose(source, target, function, arguments)
@@ -251,29 +258,32 @@ class Network:
     def _lose(
         self, source: str, target: str, function: Callable[..., object], arguments: Any
     ) -> None:
+        """Drop a blocked message, or sometimes keep it to retransmit when its link heals."""
         if not self.late_probability or self._down[source] or self._down[target]:
             return
         if self.random.random() < self.late_probability:
             expires = self.clock.now + self.late_within
-            self._held.setdefault((source, target), []).append((expires, function, arguments))
+            self._retransmissions.setdefault((source, target), []).append(
+                (expires, function, arguments)
+            )
 
     # Calls
 
-    def listen(self, party: str, port: int, listener: Listener) -> bool:
-        """Take calls at an address; False when somebody else does."""
-        if (party, port) in self._listeners:
+    def listen(self, endpoint: str, port: int, listener: Listener) -> bool:
+        """Accept calls on a port.  Return False if the port is in use."""
+        if (endpoint, port) in self._listeners:
             return False
-        self._listeners[party, port] = listener
+        self._listeners[endpoint, port] = listener
         return True
 
-    def unlisten(self, party: str, port: int, listener: Listener) -> None:
-        """Take no more calls; without effect if another one listens there."""
-        if self._listeners.get((party, port)) is listener:
-            del self._listeners[party, port]
+    def unlisten(self, endpoint: str, port: int, listener: Listener) -> None:
+        """Free a port, unless another listener has it."""
+        if self._listeners.get((endpoint, port)) is listener:
+            del self._listeners[endpoint, port]
 
-    def listener(self, party: str, port: int) -> Listener | None:
-        """Who takes calls at an address."""
-        return self._listeners.get((party, port))
+    def listener(self, endpoint: str, port: int) -> Listener | None:
+        """Return the listener on a port, or None if the port is free."""
+        return self._listeners.get((endpoint, port))
 
     def call(
         self,
@@ -283,16 +293,16 @@ class Network:
         timeout: float,
         done: Callable[[Any], None],
     ) -> Exchange:
-        """Send `request` to whoever listens at `address`; `done(answer or CallFailure)` once."""
-        party = self.party_at(address[0])
+        """Send `request` to `address`.  `done` receives the response or a CallFailure, once."""
+        endpoint = self.party_at(address[0])
         deadline = self.clock.now + timeout
-        exchange = Exchange(self, source, party, timeout, deadline, done)
+        exchange = Exchange(self, source, endpoint, timeout, deadline, done)
         exchange._timer = self.clock.call_at(deadline, exchange._time_out)
-        if party in self._down and self.connected(source, party):
-            # The connection comes about, so from now on silence means less.
-            exchange._silence = CallFailure.NO_ANSWER
+        if endpoint in self._down and self.connected(source, endpoint):
+            # The connection succeeds, so after a timeout the request may have taken effect.
+            exchange._timeout_failure = CallFailure.NO_ANSWER
             self.deliver(
-                source, party, self._receive, request, exchange, address, message=Message.REQUEST
+                source, endpoint, self._receive, request, exchange, address, message=Message.REQUEST
             )
         return exchange
 
@@ -303,39 +313,40 @@ class Network:
         else:
             listener.receive(request, exchange)
 
-    # Inside
+    # Helpers
 
-    def _set_cuts(self, ways: list[tuple[str, str]], cut: bool) -> None:
-        for way in ways:
+    def _set_cuts(self, links: list[tuple[str, str]], cut: bool) -> None:
+        for link in links:
             if not cut:
-                self._cut.pop(way, None)
-            elif way[0] != way[1]:
-                self._cut[way] = True
+                self._cut.pop(link, None)
+            elif link[0] != link[1]:
+                self._cut[link] = True
         if not cut:
-            for way in ways:
-                self._let_through(way)
-        self._changed()
+            for link in links:
+                self._retransmit(link)
+        self._notify_change()
 
-    def _let_through(self, way: tuple[str, str]) -> None:
-        for expires, function, arguments in self._held.pop(way, ()):
+    def _retransmit(self, link: tuple[str, str]) -> None:
+        """Send the unexpired messages that were kept while `link` was cut."""
+        for expires, function, arguments in self._retransmissions.pop(link, ()):
             if expires >= self.clock.now:
-                delay = self.latency(*way)
-                self.clock.call_after(delay, self._arrive, *way, function, arguments)
+                delay = self.latency(*link)
+                self.clock.call_after(delay, self._arrive, *link, function, arguments)
 
-    def _changed(self) -> None:
+    def _notify_change(self) -> None:
         for function in self.on_change:
             function()
 
 
-_addresses: dict[str, tuple[str, int]] = {}
+_address_cache: dict[str, tuple[str, int]] = {}
 
 
 def address_of(url: str) -> tuple[str, int]:
-    """Host and port of `http://host:port`.  Raises ValueError for anything else."""
-    found = _addresses.get(url)
-    if found is None:
+    """Return the host and port of an HTTP or HTTPS URL.  Raises ValueError if it lacks them."""
+    address = _address_cache.get(url)
+    if address is None:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname or not parts.port:
             raise ValueError(f"not a URL with host and port: {url!r}")
-        found = _addresses[url] = (parts.hostname, parts.port)
-    return found
+        address = _address_cache[url] = (parts.hostname, parts.port)
+    return address

@@ -62,14 +62,14 @@ PORT = 1
 CALL_SECONDS = 5.0
 """The timeout of a command."""
 FAULTS_PER_CALL = 3
-"""In one run, for each state and class of command.  Otherwise, they would drown a polling job."""
+"""The limit for each state and class of command.  Without it, faults would swamp a polling job."""
 NEVER = 20 * 365 * 86_400.0
 """A timer that is this many seconds away counts as no timer."""
 
 
 @frozen(kw_only=True)
 class Stepped(Fact):
-    """The controller has taken an event in; nothing of the step is saved or released yet."""
+    """The controller has processed an event, but has not yet saved or sent the result."""
 
     event: Event
     before: Any
@@ -78,7 +78,7 @@ class Stepped(Fact):
 
 @frozen(kw_only=True)
 class CarriedOut(Fact):
-    """A machine has done what a command wants, whether anybody learns of it or not."""
+    """A command has taken effect on a machine, although the controller may never learn that."""
 
     command: Command
 
@@ -90,14 +90,15 @@ class _Call:
     command: Command
     fault: CallFault | None
     expires: float = math.inf
-    """From this time on, it can no longer take effect."""
+    """The time from which the command can no longer take effect."""
 
     def lose_track(self, now: float) -> None:
+        """Limit how late the command can take effect, now that its sender no longer waits."""
         self.expires = min(self.expires, now + self.command.longest_delay)
 
 
 class Program(Supervised[Any, Any]):
-    """The controller's processes, one after the other."""
+    """The supervised program that runs a Trial's controller."""
 
     name = "controller"
     _world: Trial
@@ -117,14 +118,15 @@ class Program(Supervised[Any, Any]):
         self._tolerant = False
         self._delays = world.apart("delays")
         self._quiet_at = 0.0
-        """When the last delayed command has arrived or expired."""
+        """The time by which every delayed command has arrived or expired."""
         self._requests: list[Event] = []
-        """From `send`, until their result is saved."""
+        """The events from `send` whose result is not saved yet."""
         self._posted: list[Event] = []
-        """From `post`, until their result is saved."""
+        """The events from `post` whose result is not saved yet."""
         self._unsaved: list[Event] = []
         """The events that this process has taken since the record was last up to date."""
-        self._sent_in: list[tuple[Command, str]] = []
+        # Each unfinished command, with the state that requested it.
+        self._pending_commands: list[tuple[Command, str]] = []
         self._first_state = self._state = ""
         """The first state of the run, and the last one that was saved."""
         self._has_sent = self.has_moved = False
@@ -181,16 +183,16 @@ class Program(Supervised[Any, Any]):
         super().post(event)
 
     def send(self, event: Event, after: float = 0.0) -> None:
-        """See `Trial.send`."""
+        """Deliver an event in `after` seconds, and after each restart until its result is saved."""
         self.last_request_at = max(self.last_request_at, self._world.clock.now + after)
-        self._world.clock.call_after(after, self._request, event)
+        self._world.clock.call_after(after, self._deliver_request, event)
 
-    def _request(self, event: Event) -> None:
+    def _deliver_request(self, event: Event) -> None:
         self._requests.append(event)
         super().post(event)
 
     def record_is_current(self) -> None:
-        """The results of all events so far will survive a crash."""
+        """Note that the results of all processed events will survive a crash."""
         for event in self._unsaved:
             if event in self._requests:
                 self._requests.remove(event)
@@ -199,6 +201,7 @@ class Program(Supervised[Any, Any]):
         self._unsaved = []
 
     def start(self) -> None:
+        """Start a process if possible, and repeat the requests whose result is not saved."""
         previous = self.process
         super().start()
         if self.process != previous:
@@ -226,19 +229,21 @@ class Program(Supervised[Any, Any]):
 
     def _note_broken_invariant(self, model: Any, event: Event, error: Exception) -> None:
         self._say(f"breaks an invariant, and continues: {error!r}")
-        self.broken_invariant = self.broken_invariant or _failed_step(model, event, error)
+        self.broken_invariant = self.broken_invariant or _step_violation(model, event, error)
 
     def _make(self, clock: ProcessClock) -> CoreHost[Any, Any]:
         world = self._world
-        self._unsaved, self._sent_in = [], []
+        self._unsaved = []
+        self._pending_commands = []
         self.environment.process_started()
         model = type(world).start(world.record, world.clock.now)
         self._first_state = self._first_state or model.phase
-        core = CoreHost(world.clock, self._step, model, _Disk(world, self), self._stepped)
-        core.attach(_Calls(world, clock, core.post))
+        core = CoreHost(world.clock, self._step, model, _DiskStore(world, self), self._after_step)
+        core.attach(_NetworkPort(world, clock, core.post))
         return core
 
     def _step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
+        """Run one step of the controller, and pass it to the oracles.  Raises Violation."""
         world = self._world
         self._count(now)
         controller = world.controller
@@ -249,7 +254,7 @@ class Program(Supervised[Any, Any]):
             self._check_outcome(controller, model, event, now)
             step = self.coverage.step(controller, model, event, now)
         except Exception as error:
-            raise _failed_step(model, event, error) from error
+            raise _step_violation(model, event, error) from error
         if world.trace.on and step.model.phase != model.phase:
             self._say(f"{model.phase} -> {step.model.phase}, after {event}")
         world.see(Stepped(event=event, before=model, step=step))
@@ -259,7 +264,8 @@ class Program(Supervised[Any, Any]):
             self.record_is_current()
         return step
 
-    def _stepped(self, _event: Event, _before: Any, _step: Step[Any, Any]) -> None:
+    def _after_step(self, _event: Event, _before: Any, _step: Step[Any, Any]) -> None:
+        """Report a change of state once it is saved, and run the environment's check."""
         saved = getattr(self.model, "save_at", None) is None
         if saved and self.model is not None and self.model.phase != self._state:
             self._state = self.model.phase
@@ -270,22 +276,23 @@ class Program(Supervised[Any, Any]):
     def _check_outcome(
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> None:
-        ended = completed_by(model, event)
-        for command, state in self._sent_in:
-            if command == ended:
-                self._sent_in.remove((command, state))
+        """If `event` completes a pending command, check how the controller handles it."""
+        completed = completed_by(model, event)
+        for command, state in self._pending_commands:
+            if command == completed:
+                self._pending_commands.remove((command, state))
                 check_outcome(controller, model, event, now, command, state)
                 return
 
     def _check_environment(self) -> None:
         if self.model is not None:
-            with _violating("The environment's assertions hold.", "check"):
+            with _assertions_as_violation("The environment's assertions hold.", "check"):
                 check(self.environment, self.model)
 
     def _released(self, command: Command) -> None:
         self._has_sent = True
-        others = (one for one in self._sent_in if one[0] != command)
-        self._sent_in = [*others, (command, requested_in(self.model, command))]
+        others = (entry for entry in self._pending_commands if entry[0] != command)
+        self._pending_commands = [*others, (command, requested_in(self.model, command))]
         self._say(f"asks  {command}")
 
     # Faults of single commands and saves
@@ -296,28 +303,34 @@ class Program(Supervised[Any, Any]):
 
     def draw_fault(self, command: Command | None) -> CallFault | None:
         """Draw the fault of a command, or of a save for None."""
-        random, place = self.random_faults, (getattr(self.model, "phase", ""), type(command))
-        spared = self._world.healed or isinstance(command, self.environment.instant)
-        if random is None or spared or self._faults_drawn[place] >= FAULTS_PER_CALL:
+        random = self.random_faults
+        call_site = (getattr(self.model, "phase", ""), type(command))
+        exempt = self._world.healed or isinstance(command, self.environment.instant)
+        if random is None or exempt or self._faults_drawn[call_site] >= FAULTS_PER_CALL:
             return None
         if command is None:
-            fault = random.for_save(self._enabled(SAVE_FAULTS, DiskFull, CrashesAtSave))
+            fault = random.for_save(self._enabled_faults(SAVE_FAULTS, DiskFull, CrashesAtSave))
         else:
             faults = command_faults(local=isinstance(command, self.environment.local))
-            fault = random.for_command(self._enabled(faults, MessagesLost, CrashesAtCommand))
+            fault = random.for_command(self._enabled_faults(faults, MessagesLost, CrashesAtCommand))
         if fault:
-            self._faults_drawn[place] += 1
+            self._faults_drawn[call_site] += 1
             crash = f", and the process is down for {fault.downtime:g} s"
             text = fault.description + (crash if fault.result == "crash" else "")
             self._world.say("fault", f"{command or 'the save'} {text}")
         return fault
 
-    def _enabled(
+    def _enabled_faults(
         self, faults: Sequence[CallFault], errors: type[Fault], crashes: type[Fault]
     ) -> list[CallFault]:
-        """A trial that omits an accident also omits the faults that it stands for."""
-        accidents = self._world.faults
-        return [f for f in faults if (crashes if f.result == "crash" else errors) in accidents]
+        """Keep the crashes in `faults` if the trial has `crashes`, and the rest if it has
+        `errors`."""
+        trial_faults = self._world.faults
+        return [
+            fault
+            for fault in faults
+            if (crashes if fault.result == "crash" else errors) in trial_faults
+        ]
 
     # Commands at the machines
 
@@ -340,7 +353,7 @@ class Program(Supervised[Any, Any]):
         self._world.network.listen(machine, PORT, self)
 
     def receive(self, call: _Call, exchange: Exchange) -> None:
-        """A command has reached a machine."""
+        """Carry out a command that has reached a machine, unless it has expired."""
         if self._world.clock.now < call.expires:
             exchange.reply(self.carry_out(call.command, exchange.target))
 
@@ -353,7 +366,7 @@ class Program(Supervised[Any, Any]):
         return events
 
 
-def _failed_step(model: Any, event: Event, error: Exception) -> Violation:
+def _step_violation(model: Any, event: Event, error: Exception) -> Violation:
     detail = f"while {model.phase}, {event}: {error!r}"
     violation = Violation("Every step succeeds and passes its checks.", "it_raises", detail)
     violation.__cause__ = error
@@ -361,57 +374,62 @@ def _failed_step(model: Any, event: Event, error: Exception) -> Violation:
 
 
 @contextmanager
-def _violating(invariant: str, oracle: str) -> Iterator[None]:
+def _assertions_as_violation(invariant: str, oracle: str) -> Iterator[None]:
     try:
         yield
     except AssertionError as error:
         raise Violation(invariant, oracle, str(error)) from error
 
 
-class _Disk:
+class _DiskStore:
     """A Store.  A save that a crash interrupts may or may not take effect."""
 
     def __init__(self, world: Trial, program: Program) -> None:
         self._world = world
         self._program = program
         self._disk = program.host.disk
-        self._writing: Any = None
+        self._pending_record: Any = None
 
     def load(self, done: Callable[[Any], None], /) -> None:
         done(self._world.record)
 
     def save(self, record: Any, done: Callable[[StoreError | None], None], /) -> None:
-        with _violating("The next process can load the record.", "it_saves"):
-            self._writing = reloaded_record(self._world.controller, self._program.model, record)
-        self._world.clock.call_after(self._disk.fsync_seconds(), self._written, done)
+        with _assertions_as_violation("The next process can load the record.", "it_saves"):
+            self._pending_record = reloaded_record(
+                self._world.controller, self._program.model, record
+            )
+        self._world.clock.call_after(self._disk.fsync_seconds(), self._on_synced, done)
 
-    def _written(self, done: Callable[[StoreError | None], None]) -> None:
-        if self._writing is None:
+    def _on_synced(self, done: Callable[[StoreError | None], None]) -> None:
+        """Complete a save after its fsync, possibly with an error or a crash."""
+        if self._pending_record is None:
             return
         fault = FAILS if self._disk.full else self._program.draw_fault(None)
-        error = self._finish(fault)
+        error = self._finish_save(fault)
         if fault and fault.result == "crash":
             self._program.kill(fault.downtime)
         else:
             done(error)
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing, because this store has no session."""
 
     def abandon(self) -> None:
-        if self._writing is not None:
+        """Decide at random whether a save that a crash interrupts takes effect."""
+        if self._pending_record is not None:
             crash = self._world.random.choice((*CRASHES_BEFORE, *CRASHES_AFTER))
-            self._finish(FAILS if self._disk.full else crash)
+            self._finish_save(FAILS if self._disk.full else crash)
 
-    def _finish(self, fault: CallFault | None) -> StoreError | None:
-        record, self._writing = self._writing, None
+    def _finish_save(self, fault: CallFault | None) -> StoreError | None:
+        """Store the pending record unless `fault` prevents it, and return the error to report."""
+        record, self._pending_record = self._pending_record, None
         if fault is None or fault.takes_effect:
             self._world.record = record
             self._program.record_is_current()
         return report_save(self._program.environment, record, fault)
 
 
-class _Calls:
+class _NetworkPort:
     """A CommandPort that sends each command over the network to its machine."""
 
     def __init__(self, world: Trial, clock: ProcessClock, post: Post[Event]) -> None:
@@ -419,49 +437,59 @@ class _Calls:
         self._world = world
         self._clock = clock
         self._post = post
-        self._open: list[_Call] = []
+        self._open_calls: list[_Call] = []
 
     def submit(self, command: Command, /) -> None:
-        world, program = self._world, self._world.program
-        self._open.append(call := _Call(command, program.draw_fault(command)))
+        """Run a command locally or on its machine, with a random delay and possibly a fault."""
+        world = self._world
+        program = world.program
+        self._open_calls.append(call := _Call(command, program.draw_fault(command)))
         delay = program.delay_of(command)
         local = isinstance(command, (*program.environment.local, *program.environment.instant))
         if call.fault and not call.fault.takes_effect:
-            world.clock.call_after(delay, self._done, call, ())
+            world.clock.call_after(delay, self._finish_call, call, ())
             if local or call.fault == FAILS:
                 return
+            # A request that seems lost may still arrive after its sender has given up.
             delay += program.delay_of_lost(command)
         if local:
             world.clock.call_after(delay, self._run_locally, call)
             return
-        if (where := world.where(command)) not in world.machines:
-            raise ImpossibleWorld(f"{where!r} is none of the machines, and is to do {command}")
-        arguments = ("controller", (where, PORT), call, CALL_SECONDS, partial(self._done, call))
+        if (machine := world.where(command)) not in world.machines:
+            raise ImpossibleWorld(f"{machine!r} is none of the machines, and is to do {command}")
+        arguments = (
+            "controller",
+            (machine, PORT),
+            call,
+            CALL_SECONDS,
+            partial(self._finish_call, call),
+        )
         world.clock.call_after(delay, world.network.call, *arguments)
 
     def _run_locally(self, call: _Call) -> None:
-        if call in self._open:
-            self._done(call, self._world.program.carry_out(call.command, "controller"))
+        if call in self._open_calls:
+            self._finish_call(call, self._world.program.carry_out(call.command, "controller"))
 
-    def _done(self, call: _Call, answer: tuple[Event, ...] | CallFailure) -> None:
-        if call not in self._open:
+    def _finish_call(self, call: _Call, response: tuple[Event, ...] | CallFailure) -> None:
+        """Report a call's outcome to the controller.  An injected fault overrides `response`."""
+        if call not in self._open_calls:
             return
-        self._open.remove(call)
+        self._open_calls.remove(call)
         call.lose_track(self._world.clock.now)
         if call.fault and call.fault.result == "crash":
             self._world.program.kill(0.0 if self._world.healed else call.fault.downtime)
             return
         if call.fault:
-            answer = (call.fault.outcome(call.command),)
-        elif isinstance(answer, CallFailure):
-            never_left = answer in (CallFailure.REFUSED, CallFailure.NO_CONNECTION)
-            outcome = CommandFailed if never_left else CommandUnknown
-            answer = (outcome(command=call.command, reason=answer.value),)
-        for event in answer:
+            response = (call.fault.outcome(call.command),)
+        elif isinstance(response, CallFailure):
+            never_sent = response in (CallFailure.REFUSED, CallFailure.NO_CONNECTION)
+            outcome = CommandFailed if never_sent else CommandUnknown
+            response = (outcome(command=call.command, reason=response.value),)
+        for event in response:
             self._clock.run(self._post, event)
 
     def close(self) -> None:
-        """Commands that are already on the network outlive the process."""
-        for call in self._open:
+        """Stop waiting for all calls.  Those on the network may still take effect."""
+        for call in self._open_calls:
             call.lose_track(self._world.clock.now)
-        self._open = []
+        self._open_calls = []

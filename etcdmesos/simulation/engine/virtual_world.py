@@ -1,6 +1,6 @@
-"""What every simulated world stands on: a clock, a network, machines, faults and their end.
+"""The base of every simulated world: a clock, a network, machines, and fault injection.
 
-Everything is deterministic: one seed, one trace.  What runs on the machines is not known here.
+A seed always gives the same trace.  This module does not know what runs on the machines.
 """
 
 from __future__ import annotations
@@ -17,14 +17,22 @@ from etcdmesos.simulation.engine.hosts import Host, Hosts, Supervised
 from etcdmesos.simulation.engine.network import Network
 
 __all__ = [
-    "LASTING", "OFTEN", "PAUSES", "Course", "Trace", "VirtualWorld", "break_down", "draw", "mix",
-]  # fmt: skip
+    "LASTING",
+    "OFTEN",
+    "PAUSES",
+    "Course",
+    "Trace",
+    "VirtualWorld",
+    "break_down",
+    "draw",
+    "mix",
+]
 
 
 class Trace:
-    """What a person reads of a run: one aligned line for each change of a state.
+    """The readable log of a run, with one line for each change of state.
 
-    Columns: seconds of virtual time, who, what.  Nothing is formatted unless somebody reads.
+    The columns are the virtual time in seconds, the source and the message.
     """
 
     __slots__ = ("_clock", "_write")
@@ -35,20 +43,20 @@ class Trace:
 
     @property
     def on(self) -> bool:
-        """Whether anybody reads; ask before building what `say` is to say."""
+        """Whether tracing is enabled.  Check this before formatting an expensive message."""
         return self._write is not None
 
-    def say(self, who: str, what: str) -> None:
-        """One line."""
+    def say(self, source: str, message: str) -> None:
+        """Write one line, if tracing is enabled."""
         if self._write is not None:
-            self._write(f"{self._clock.now:12.4f}  {who:<14} {what}")
+            self._write(f"{self._clock.now:12.4f}  {source:<14} {message}")
 
 
 class VirtualWorld:
-    """A world from one seed.  It moves only by its clock, and is disturbed only by faults."""
+    """A simulated system that changes only when its clock advances or a fault is injected."""
 
     def __init__(self, seed: int, write: Callable[[str], object] | None = None) -> None:
-        """`write` gets the trace, line by line."""
+        """Create an empty world.  `write` receives each line of the trace."""
         self.seed = seed
         self.random = self.apart("world")
         self.clock = Clock()
@@ -59,27 +67,30 @@ class VirtualWorld:
         self.faults_skipped: dict[str, int] = {}
         """How often `inject` skipped each fault because it was not available."""
         self.healed = False
-        """No fault happens any more."""
-        self._undo: dict[int, Callable[[], object]] = {}
-        self._undone = 0
-        self._processes = 0
+        """Whether all faults have stopped permanently."""
+        self._pending_repairs: dict[int, Callable[[], object]] = {}
+        self._last_repair_id = 0
+        self._last_process_number = 0
 
     @property
     def programs(self) -> Sequence[Supervised[Any, Any]]:
-        """What is started again when it has ended."""
+        """The programs that a supervisor restarts when they exit."""
         return ()
 
     def apart(self, what: str) -> Random:
-        """Chance of its own, so that how often it is asked shifts nothing else."""
+        """Return a separate random generator for the topic `what`.
+
+        Drawing from it does not change the run's other random choices.
+        """
         return Random(f"{what} {self.seed}")  # noqa: S311 (nothing secret)
 
     def next_process(self) -> int:
-        """A number that no other process has."""
-        self._processes += 1
-        return self._processes
+        """Return a new, unique process number."""
+        self._last_process_number += 1
+        return self._last_process_number
 
     def say(self, who: str, what: str) -> None:
-        """Write a line of the trace."""
+        """Write the message `what` to the trace, with `who` as its source."""
         self.trace.say(who, what)
 
     def check(self) -> None:
@@ -88,7 +99,7 @@ class VirtualWorld:
     # Time and faults
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the clock by `seconds`."""
         self.clock.run_until(self.clock.now + seconds)
 
     def inject(self, fault: Fault) -> bool:
@@ -107,24 +118,24 @@ class VirtualWorld:
 
     def undo_after(self, seconds: float, undo: Callable[[], object]) -> None:
         """Undo a fault in `seconds`, or when everything is healed."""
-        self._undone += 1
-        number = self._undone
+        self._last_repair_id += 1
+        repair_id = self._last_repair_id
 
-        def now() -> None:
-            if self._undo.pop(number, None) is not None:
+        def undo_if_pending() -> None:
+            if self._pending_repairs.pop(repair_id, None) is not None:
                 undo()
 
-        self._undo[number] = undo
-        self.clock.call_after(seconds, now)
+        self._pending_repairs[repair_id] = undo
+        self.clock.call_after(seconds, undo_if_pending)
 
     def power_on(self, host: Host) -> None:
-        """A machine is back, and what is supervised there starts."""
+        """Turn a machine on, and start the supervised programs that are not running."""
         host.power_on()
         for program in self.programs:
             program.start()
 
     def heal(self) -> None:
-        """End all faults: whatever can run, runs, and everybody reaches everybody."""
+        """End all faults, repair the network and the machines, and run all programs again."""
         self._end_faults()
         self._repair_hosts()
         for program in self.programs:
@@ -132,11 +143,12 @@ class VirtualWorld:
             program.start()
 
     def _end_faults(self) -> None:
+        """Undo every active fault, and repair the network."""
         self.say("world", "all faults have stopped")
         self.healed = True
-        undo, self._undo = self._undo, {}
-        for function in undo.values():
-            function()
+        repairs, self._pending_repairs = self._pending_repairs, {}
+        for repair in repairs.values():
+            repair()
         self.network.fate = None
         self.network.late_probability = 0.0
         self.network.heal_all()
@@ -144,18 +156,22 @@ class VirtualWorld:
     def _repair_hosts(self) -> None:
         for host in self.hosts.all():
             host.power_on()
-            host.disk.slowness, host.disk.stalled_until, host.disk.full = 1.0, 0.0, False
+            host.disk.slowness = 1.0
+            host.disk.stalled_until = 0.0
+            host.disk.full = False
 
 
-# Which faults a world is put through: drawn from its seed.
+# Choosing a world's faults from its seed.
 #
-# A mix of everything hides what only shows when most things are quiet (Groce et al., "Swarm
-# testing", 2012): so every seed leaves out many kinds of faults and has others often.
+# Mixing all faults hides the bugs that appear only when most of the system is healthy (Groce et
+# al., "Swarm testing", 2012).  So each seed omits many kinds of faults, and injects others often.
 
 PAUSES = (0.2, 0.5, 1.0, 4.0, 15.0, 60.0, 120.0, 240.0)
-"""Some worlds are hit blow on blow, in others there is time to heal in between."""
+"""The choices for the mean seconds between faults.  The long ones leave time to recover."""
 LASTING = (1.0, 4.0, 15.0, 60.0)
-RARE, OFTEN = 0.2, 3.0
+"""The choices for the mean duration of a fault, in seconds."""
+RARE = 0.2
+OFTEN = 3.0
 PICKS = 1 << 16
 
 
@@ -174,7 +190,7 @@ class Course:
 
 
 def draw(random: Random, names: Sequence[str]) -> Course:
-    """The course of a world in which these faults exist."""
+    """Draw a plan that uses some of the faults in `names`."""
     return Course(
         faults=mix(random, names),
         faults_wanted=random.randint(5, 12),
@@ -184,26 +200,28 @@ def draw(random: Random, names: Sequence[str]) -> Course:
 
 
 def mix(random: Random, names: Sequence[str]) -> dict[str, float]:
-    """About half of all faults, each rare, usual or frequent."""
+    """Choose about half of the faults in `names`, and return a random weight for each."""
     share = random.choice((0.25, 0.5, 0.8))
-    mixed = {name: random.choice((RARE, 1.0, OFTEN)) for name in names if random.random() < share}
-    return mixed or ({random.choice(names): 1.0} if names else {})
+    weights = {name: random.choice((RARE, 1.0, OFTEN)) for name in names if random.random() < share}
+    return weights or ({random.choice(names): 1.0} if names else {})
 
 
-def break_down(world: VirtualWorld, course: Course, kinds: Mapping[str, type[Fault]]) -> None:
-    """Inject what the course wants, one after the other, with pauses in between."""
+def break_down(world: VirtualWorld, plan: Course, fault_classes: Mapping[str, type[Fault]]) -> None:
+    """Inject the plan's number of random faults, with a random pause before and after each."""
     random = world.apart("faults")
-    names, weights = list(course.faults), list(course.faults.values())
-    for _ in range(course.faults_wanted):
-        world.run(random.expovariate(1.0 / course.fault_pause))
+    names = list(plan.faults)
+    weights = list(plan.faults.values())
+    for _ in range(plan.faults_wanted):
+        world.run(random.expovariate(1.0 / plan.fault_pause))
+        # Draw again, a limited number of times, if the fault is not possible now.
         for _ in range(len(names)):
-            kind = kinds[random.choices(names, weights)[0]]
-            seconds = round(random.expovariate(1.0 / course.fault_seconds), 3)
-            fault = kind(pick=random.randrange(PICKS), seconds=seconds)
+            fault_class = fault_classes[random.choices(names, weights)[0]]
+            seconds = round(random.expovariate(1.0 / plan.fault_seconds), 3)
+            fault = fault_class(pick=random.randrange(PICKS), seconds=seconds)
             if not fault.available(world):
                 world._skip(fault)
             else:
                 world.inject(fault)
                 world.check()
                 break
-    world.run(random.expovariate(1.0 / course.fault_pause))
+    world.run(random.expovariate(1.0 / plan.fault_pause))

@@ -17,7 +17,7 @@ Map = Callable[..., Iterator[Any]]
 
 @contextmanager
 def parallel_map(jobs: int) -> Iterator[Map]:
-    """Yield a `map` that uses so many processes.  Raises Unavailable if one of them dies."""
+    """Yield a `map` that uses `jobs` processes.  Raises Unavailable if one of them dies."""
     if jobs == 1:
         yield map
         return

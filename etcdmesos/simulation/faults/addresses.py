@@ -24,8 +24,10 @@ class AddressesChanged(Fault):
     def available(self, world: World) -> bool:
         # A seed member whose address changes before it is verified waits for an operator.
         record = world.books.durable
-        settled = record is not None and record.reseed is None and record.restore is None
-        return settled and bool(hosts(world))
+        no_recovery_in_progress = (
+            record is not None and record.reseed is None and record.restore is None
+        )
+        return no_recovery_in_progress and bool(hosts(world))
 
     def inject(self, world: World) -> None:
         machines = hosts(world)

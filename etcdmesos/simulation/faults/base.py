@@ -28,9 +28,9 @@ class Fault(accidents.Fault):
     """The base class of the cluster's faults.  Each subclass is registered under its name."""
 
     group: ClassVar[str] = ""
-    """`swarm` draws the faults of one group together, and apart from all others."""
+    """`swarm` enables the faults of one group together, independently of other groups."""
     opens: ClassVar[bool] = False
-    """Whether it is injected once when the world starts, too."""
+    """Whether the fault is also injected once at the start of the run."""
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
@@ -51,24 +51,24 @@ HITS = ("scheduler", "executor", "etcd", "pause", "disk", "agent")
 
 
 def at_order(
-    world: World, kind: type[orders.Order], happen: Callable[[orders.Order], object]
+    world: World, kind: type[orders.Order], callback: Callable[[orders.Order], object]
 ) -> None:
-    """Call `happen` with the next executor command of this kind, unless all faults have stopped."""
+    """Pass the next executor command of this kind to `callback`, unless all faults have stopped."""
 
-    def act(command: Command) -> bool:
+    def watch(command: Command) -> bool:
         if world.healed:
             return True
-        order = orders.decode(command.data) if isinstance(command, SendMessage) else None
-        if not isinstance(order, kind):
+        decoded = orders.decode(command.data) if isinstance(command, SendMessage) else None
+        if not isinstance(decoded, kind):
             return False
-        happen(order)
+        callback(decoded)
         return True
 
-    world.scheduler.watch(act)
+    world.scheduler.watch(watch)
 
 
-def hit(world: World, what: str, task_id: str, seconds: float) -> None:
-    """Cause the failure `what`, from HITS, in the scheduler or on the machine of this task.
+def hit(world: World, failure: str, task_id: str, seconds: float) -> None:
+    """Cause one of FAILURES in the scheduler, or on the machine of this task.
 
     The agent is killed instead of an etcd that is not running.  A frozen executor, a full disk and
     a killed agent recover after `seconds`.  Nothing happens once all faults have stopped.
@@ -76,18 +76,18 @@ def hit(world: World, what: str, task_id: str, seconds: float) -> None:
     if world.healed:
         return
     executor = world.executors.with_task(task_id)
-    if what == "scheduler":
+    if failure == "scheduler":
         world.scheduler.kill()
     elif executor is None:
         return
-    elif what == "executor":
+    elif failure == "executor":
         executor.kill()
-    elif what == "etcd" and executor.etcd is not None:
+    elif failure == "etcd" and executor.etcd is not None:
         executor.etcd.kill()
-    elif what == "pause":
+    elif failure == "pause":
         executor.core.pause()
         world.undo_after(seconds, executor.core.resume)
-    elif what == "disk":
+    elif failure == "disk":
         disk = executor.container.host.disk
         disk.full = True
         world.undo_after(seconds, lambda: setattr(disk, "full", False))

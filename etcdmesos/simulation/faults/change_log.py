@@ -23,12 +23,13 @@ NOTICED_AFTER = 15.0
 """Seconds until an operator has seen that all members are dead."""
 
 
-def _serves(world: World) -> bool:
-    return any(one.ready for one in world.etcd.processes)
+def _any_member_serves(world: World) -> bool:
+    return any(process.ready for process in world.etcd.processes)
 
 
 def _propose(world: World, pick: int, kind: Kind) -> None:
-    member = chosen([one for one in world.etcd.processes if one.ready], pick)
+    """Propose a Raft entry of this kind through a serving member, and ignore the result."""
+    member = chosen([process for process in world.etcd.processes if process.ready], pick)
     member.do(member.server.propose_and, (kind, None, lambda _: None))
 
 
@@ -40,21 +41,23 @@ class HistoryCompacted(Fault):
     group = GROUP
 
     def available(self, world: World) -> bool:
-        return _serves(world)
+        return _any_member_serves(world)
 
     def inject(self, world: World) -> None:
-        schedulers = [one.host.name for one in world.schedulers] if self.pick % 2 else []
-        pairs = [(one, agent) for one in schedulers for agent in world.mesos.agents]
-        for pair in pairs:
-            world.network.cut(*pair)
+        schedulers = (
+            [scheduler.host.name for scheduler in world.schedulers] if self.pick % 2 else []
+        )
+        links = [(scheduler, agent) for scheduler in schedulers for agent in world.mesos.agents]
+        for link in links:
+            world.network.cut(*link)
 
         def compact() -> None:
-            if _serves(world):
+            if _any_member_serves(world):
                 _propose(world, self.pick // 2, Kind.COMPACT)
-            for pair in pairs:
-                world.network.heal(*pair)
+            for link in links:
+                world.network.heal(*link)
 
-        world.undo_after(self.seconds if pairs else 0.0, compact)
+        world.undo_after(self.seconds if links else 0.0, compact)
 
 
 @frozen(kw_only=True)
@@ -64,7 +67,7 @@ class PasswordChanged(Fault):
     group = GROUP
 
     def available(self, world: World) -> bool:
-        return _serves(world)
+        return _any_member_serves(world)
 
     def inject(self, world: World) -> None:
         _propose(world, self.pick, Kind.PASSWORD)
@@ -82,9 +85,9 @@ class SegmentRots(Fault):
 
     def inject(self, world: World) -> None:
         assert world.storage is not None
-        filed = chosen(world.storage.segments.sound()[-4:], self.pick // 6)
-        world.storage.segments.spoil(filed, gone=self.pick % 2 == 0)
-        world.say(PARTY, f"{filed.folder}/{filed.file} is damaged")
+        segment = chosen(world.storage.segments.sound()[-4:], self.pick // 6)
+        world.storage.segments.spoil(segment, gone=self.pick % 2 == 0)
+        world.say(PARTY, f"{segment.folder}/{segment.file} is damaged")
         if self.pick % 3 == 0:
             kill_everybody(world, 0.0)
 
@@ -98,8 +101,8 @@ class OperatorCloses(Fault):
     group = GROUP
 
     def available(self, world: World) -> bool:
-        once = self.name not in world.faults_injected
-        return once and world.storage is not None and world.scheduler.running
+        first_time = self.name not in world.faults_injected
+        return first_time and world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
         world.operator.close()

@@ -25,22 +25,26 @@ class DataDiffers(Fault):
     group: ClassVar[str] = "damage"
 
     def available(self, world: World) -> bool:
-        return bool(_with_keys(world))
+        return bool(_etcds_with_keys(world))
 
     def inject(self, world: World) -> None:
-        candidates = _with_keys(world)
+        candidates = _etcds_with_keys(world)
         process = chosen(candidates, self.pick)
         process.flip(chosen(_keys_on_disk(process), self.pick))
         alarm = chosen(ALARMS, self.pick // len(candidates))
-        others = [one for one in process.raft.state.voters if one != process.member_id]
+        others = [voter for voter in process.raft.state.voters if voter != process.member_id]
         if alarm == "none" or not others:
             return
-        named = {"unnamed": 0, "right": process.member_id, "wrong": chosen(others, self.pick)}
-        process.server.raise_alarm(CORRUPT, named[alarm])
+        blamed_member_id = {
+            "unnamed": 0,
+            "right": process.member_id,
+            "wrong": chosen(others, self.pick),
+        }
+        process.server.raise_alarm(CORRUPT, blamed_member_id[alarm])
 
 
-def _with_keys(world: World) -> list[EtcdProcess]:
-    return [one for one in world.etcd.processes if one.ready and _keys_on_disk(one)]
+def _etcds_with_keys(world: World) -> list[EtcdProcess]:
+    return [process for process in world.etcd.processes if process.ready and _keys_on_disk(process)]
 
 
 def _keys_on_disk(process: EtcdProcess) -> list[str]:

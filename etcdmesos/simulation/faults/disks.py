@@ -30,10 +30,10 @@ class DiskFillsUp(Fault):
     group: ClassVar[str] = "disks"
 
     def available(self, world: World) -> bool:
-        return bool(_hosts(world))
+        return bool(_hosts_with_space(world))
 
     def inject(self, world: World) -> None:
-        fill(world, chosen(_hosts(world), self.pick), self.seconds)
+        fill(world, chosen(_hosts_with_space(world), self.pick), self.seconds)
 
 
 @frozen(kw_only=True)
@@ -41,7 +41,7 @@ class AllDisksFillUp(DiskFillsUp):
     """The disks of all members are full, as in `DiskFillsUp`."""
 
     def inject(self, world: World) -> None:
-        for host in _hosts(world):
+        for host in _hosts_with_space(world):
             fill(world, host, self.seconds)
 
 
@@ -50,13 +50,13 @@ class AllDisksStayFull(DiskFillsUp):
     """The disks of all members are full for 10 minutes plus `seconds`."""
 
     def inject(self, world: World) -> None:
-        for host in _hosts(world):
+        for host in _hosts_with_space(world):
             fill(world, host, LONG + self.seconds)
 
 
-def _hosts(world: World) -> list[Host]:
+def _hosts_with_space(world: World) -> list[Host]:
     """Return the machines that run an executor and have free space."""
-    hosts = dict.fromkeys(one.container.host for one in world.executors.running)
+    hosts = dict.fromkeys(executor.container.host for executor in world.executors.running)
     return [host for host in hosts if not world.etcd.out_of_space(host)]
 
 
@@ -64,21 +64,22 @@ def fill(world: World, host: Host, seconds: float) -> None:
     """Fill an agent's disk for `seconds`.  etcd exits at its next write, and cannot start."""
     freed = False
 
-    def watch() -> None:
+    def collect_sandboxes() -> None:
         if freed:
             return
         if world.mesos.disks[host.name].daemon is not None:
             world.executors.collect_finished(host)
-        world.clock.call_after(DISK_WATCH_INTERVAL, watch)
+        world.clock.call_after(DISK_WATCH_INTERVAL, collect_sandboxes)
 
     def free() -> None:
         nonlocal freed
-        freed, host.disk.full = True, False
+        freed = True
+        host.disk.full = False
         world.etcd.full_disks.discard(host.name)
 
     host.disk.full = True
     world.etcd.full_disks.add(host.name)
-    world.clock.call_after(world.random.uniform(0.0, DISK_WATCH_INTERVAL), watch)
+    world.clock.call_after(world.random.uniform(0.0, DISK_WATCH_INTERVAL), collect_sandboxes)
     world.undo_after(seconds, free)
 
 
@@ -90,10 +91,10 @@ class LogReplaysSlowly(Fault):
     group: ClassVar[str] = "disks"
 
     def available(self, world: World) -> bool:
-        return bool(_members(world))
+        return bool(_serving_etcds(world))
 
     def inject(self, world: World) -> None:
-        _crash(world, chosen(_members(world), self.pick), self.seconds)
+        _crash_with_slow_replay(world, chosen(_serving_etcds(world), self.pick), self.seconds)
 
 
 @frozen(kw_only=True)
@@ -102,8 +103,8 @@ class EtcdsCrashInTurn(LogReplaysSlowly):
     other etcd processes crash 5 s after it."""
 
     def inject(self, world: World) -> None:
-        first, *others = _members(world)
-        _crash(world, first, CRASH_AFTER + self.seconds)
+        first, *others = _serving_etcds(world)
+        _crash_with_slow_replay(world, first, CRASH_AFTER + self.seconds)
 
         def crash_others() -> None:
             for process in () if world.healed else others:
@@ -112,12 +113,16 @@ class EtcdsCrashInTurn(LogReplaysSlowly):
         world.clock.call_after(CRASH_AFTER, crash_others)
 
 
-def _members(world: World) -> list[EtcdProcess]:
+def _serving_etcds(world: World) -> list[EtcdProcess]:
     """Return the etcd processes that serve clients, in the order of their executors' starts."""
-    return [one.etcd for one in world.executors.running if one.etcd is not None and one.etcd.ready]
+    return [
+        executor.etcd
+        for executor in world.executors.running
+        if executor.etcd is not None and executor.etcd.ready
+    ]
 
 
-def _crash(world: World, process: EtcdProcess, seconds: float) -> None:
+def _crash_with_slow_replay(world: World, process: EtcdProcess, seconds: float) -> None:
     """Kill `process`, and make its next start replay the log for `seconds`."""
     host = process.host.name
     world.etcd.slow_replays[host] = seconds

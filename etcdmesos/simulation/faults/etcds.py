@@ -42,10 +42,10 @@ class EtcdTerminated(Fault):
     """Another process on the machine sends SIGTERM to one etcd."""
 
     def available(self, world: World) -> bool:
-        return bool(_running(world))
+        return bool(_unpaused_etcds(world))
 
     def inject(self, world: World) -> None:
-        chosen(_running(world), self.pick).terminate()
+        chosen(_unpaused_etcds(world), self.pick).terminate()
 
 
 @frozen(kw_only=True)
@@ -64,10 +64,10 @@ class EtcdPaused(Fault):
     """One etcd is frozen."""
 
     def available(self, world: World) -> bool:
-        return bool(_running(world))
+        return bool(_unpaused_etcds(world))
 
     def inject(self, world: World) -> None:
-        process = chosen(_running(world), self.pick)
+        process = chosen(_unpaused_etcds(world), self.pick)
         process.pause()
         world.undo_after(self.seconds, process.resume)
 
@@ -77,10 +77,10 @@ class DiskSlow(Fault):
     """Every fsync on one agent's machine takes 300 times as long."""
 
     def available(self, world: World) -> bool:
-        return bool(_agents(world))
+        return bool(_agent_hosts(world))
 
     def inject(self, world: World) -> None:
-        disk = chosen(_agents(world), self.pick).disk
+        disk = chosen(_agent_hosts(world), self.pick).disk
         disk.slowness = 300.0
 
         def undo() -> None:
@@ -94,10 +94,10 @@ class DiskStalls(Fault):
     """Every fsync on one agent's machine blocks.  This lasts at most 30 s."""
 
     def available(self, world: World) -> bool:
-        return bool(_agents(world))
+        return bool(_agent_hosts(world))
 
     def inject(self, world: World) -> None:
-        disk = chosen(_agents(world), self.pick).disk
+        disk = chosen(_agent_hosts(world), self.pick).disk
         disk.stalled_until = world.clock.now + min(self.seconds, 30.0)
 
 
@@ -106,27 +106,27 @@ class SpaceAlarm(Fault):
     """etcd raises the NOSPACE alarm.  The operator disarms it after `seconds`."""
 
     def available(self, world: World) -> bool:
-        return any(p.ready for p in world.etcd.processes)
+        return any(process.ready for process in world.etcd.processes)
 
     def inject(self, world: World) -> None:
-        process = chosen([p for p in world.etcd.processes if p.ready], self.pick)
+        process = chosen([process for process in world.etcd.processes if process.ready], self.pick)
         process.server.raise_alarm("NOSPACE")
         world.undo_after(self.seconds, lambda: world.operator.disarm("NOSPACE"))
 
 
-def _running(world: World) -> list[EtcdProcess]:
-    return [p for p in world.etcd.processes if not p.paused]
+def _unpaused_etcds(world: World) -> list[EtcdProcess]:
+    return [process for process in world.etcd.processes if not process.paused]
 
 
 def _leaders(world: World) -> list[EtcdProcess]:
     return [
-        p
-        for p in world.etcd.processes
-        if p.serving_peers and not p.paused and p.raft.leadership is not None
+        process
+        for process in world.etcd.processes
+        if process.serving_peers and not process.paused and process.raft.leadership is not None
     ]
 
 
-def _agents(world: World) -> list[Host]:
+def _agent_hosts(world: World) -> list[Host]:
     return [world.hosts[name] for name in world.mesos.agents]
 
 
@@ -162,7 +162,7 @@ class AllExecutorsKilled(Fault):
     """All containers are killed at once.  `pick` must be a multiple of 4."""
 
     def available(self, world: World) -> bool:
-        # Rarely: a cluster that lost everything has little left to show.
+        # Keep this rare, because the rest of a run tests little once all members are lost.
         return bool(world.executors.running) and self.pick % 4 == 0
 
     def inject(self, world: World) -> None:
@@ -175,11 +175,11 @@ class ExecutorPaused(Fault):
     """One executor is frozen.  Its etcd keeps running."""
 
     def available(self, world: World) -> bool:
-        return any(not one.core.paused for one in world.executors.running)
+        return any(not executor.core.paused for executor in world.executors.running)
 
     def inject(self, world: World) -> None:
-        awake = [one for one in world.executors.running if not one.core.paused]
-        core = chosen(awake, self.pick).core
+        unpaused = [executor for executor in world.executors.running if not executor.core.paused]
+        core = chosen(unpaused, self.pick).core
         core.pause()
         world.undo_after(self.seconds, core.resume)
 

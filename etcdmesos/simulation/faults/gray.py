@@ -33,10 +33,10 @@ class DiskHangs(Fault):
     group = "gray"
 
     def available(self, world: World) -> bool:
-        return bool(_hosts(world))
+        return bool(_serving_hosts(world))
 
     def inject(self, world: World) -> None:
-        delay_disks(world, [chosen(_hosts(world), self.pick)], math.inf, _duration(self))
+        delay_disks(world, [chosen(_serving_hosts(world), self.pick)], math.inf, _duration(self))
 
 
 @frozen(kw_only=True)
@@ -63,7 +63,7 @@ class DiskStaysSlow(DiskHangs):
 
     def inject(self, world: World) -> None:
         delay = chosen(ONE_DISK_DELAYS, self.pick)
-        delay_disks(world, [chosen(_hosts(world), self.pick // 2)], delay, _duration(self))
+        delay_disks(world, [chosen(_serving_hosts(world), self.pick // 2)], delay, _duration(self))
 
 
 @frozen(kw_only=True)
@@ -71,7 +71,9 @@ class AllDisksSlow(DiskHangs):
     """Every fsync on the machines of all members takes 1.5 s, 5 s or 20 s."""
 
     def inject(self, world: World) -> None:
-        delay_disks(world, _hosts(world), chosen(ALL_DISKS_DELAYS, self.pick), _duration(self))
+        delay_disks(
+            world, _serving_hosts(world), chosen(ALL_DISKS_DELAYS, self.pick), _duration(self)
+        )
 
 
 @frozen(kw_only=True)
@@ -79,7 +81,7 @@ class MemberStarved(DiskHangs):
     """One member is short of CPU time: its etcd runs for only 50 of every 500 ms."""
 
     def inject(self, world: World) -> None:
-        starve(world, chosen(_hosts(world), self.pick), _duration(self))
+        starve(world, chosen(_serving_hosts(world), self.pick), _duration(self))
 
 
 @frozen(kw_only=True)
@@ -95,12 +97,12 @@ class MemberDistant(DiskHangs):
     """Every message to or from one member's machine takes 150 ms longer."""
 
     def inject(self, world: World) -> None:
-        host = chosen(_hosts(world), self.pick)
+        host = chosen(_serving_hosts(world), self.pick)
 
         def set_distance(seconds: float) -> None:
-            for party in world.network.parties:
-                if party != host.name:
-                    world.network.slow(host.name, party, seconds)
+            for endpoint in world.network.parties:
+                if endpoint != host.name:
+                    world.network.slow(host.name, endpoint, seconds)
 
         set_distance(DISTANCE_SECONDS)
         world.undo_after(_duration(self), lambda: set_distance(0.0))
@@ -124,7 +126,7 @@ def starve(world: World, host: Host, seconds: float) -> None:
     world.undo_after(seconds, lambda: setattr(host, "starved", False))
 
 
-def _hosts(world: World) -> list[Host]:
+def _serving_hosts(world: World) -> list[Host]:
     """Return the machines on which etcd answers clients."""
     return list(dict.fromkeys(process.host for process in world.etcd.processes if process.ready))
 

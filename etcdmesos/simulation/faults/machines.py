@@ -21,10 +21,10 @@ class AgentRestarted(Fault):
     """One Mesos agent is killed, and restarts after `seconds`.  Its executors keep running."""
 
     def available(self, world: World) -> bool:
-        return bool(_running(world))
+        return bool(_running_agents(world))
 
     def inject(self, world: World) -> None:
-        agent = chosen(_running(world), self.pick)
+        agent = chosen(_running_agents(world), self.pick)
         world.mesos.kill_agent(agent)
         world.undo_after(self.seconds, lambda: world.mesos.start_agent(agent))
 
@@ -34,10 +34,10 @@ class AgentPaused(Fault):
     """One Mesos agent is frozen.  Its executors keep running."""
 
     def available(self, world: World) -> bool:
-        return bool(_running(world))
+        return bool(_running_agents(world))
 
     def inject(self, world: World) -> None:
-        agent = chosen(_running(world), self.pick)
+        agent = chosen(_running_agents(world), self.pick)
         world.mesos.pause_agent(agent)
         world.undo_after(self.seconds, lambda: world.mesos.resume_agent(agent))
 
@@ -48,10 +48,10 @@ class AgentLeaves(Fault):
     new ID."""
 
     def available(self, world: World) -> bool:
-        return bool(_running(world))
+        return bool(_running_agents(world))
 
     def inject(self, world: World) -> None:
-        agent = chosen(_running(world), self.pick)
+        agent = chosen(_running_agents(world), self.pick)
         world.mesos.unregister_agent(agent)
         world.undo_after(self.seconds, lambda: world.mesos.start_agent(agent))
 
@@ -61,10 +61,10 @@ class PowerLost(Fault):
     """One agent's machine loses power.  Its disk keeps the data that was synced."""
 
     def available(self, world: World) -> bool:
-        return bool(_powered(world))
+        return bool(_powered_agents(world))
 
     def inject(self, world: World) -> None:
-        agent = chosen(_powered(world), self.pick)
+        agent = chosen(_powered_agents(world), self.pick)
         world.mesos.power_off(agent)
         world.undo_after(self.seconds, lambda: world.mesos.power_on(agent))
 
@@ -74,15 +74,15 @@ class AllPowerLost(Fault):
     """The machines of all agents lose power at once.  `pick` must be a multiple of 4."""
 
     def available(self, world: World) -> bool:
-        return bool(_powered(world)) and self.pick % 4 == 0
+        return bool(_powered_agents(world)) and self.pick % 4 == 0
 
     def inject(self, world: World) -> None:
-        off = _powered(world)
-        for agent in off:
+        agents = _powered_agents(world)
+        for agent in agents:
             world.mesos.power_off(agent)
 
         def undo() -> None:
-            for agent in off:
+            for agent in agents:
                 world.mesos.power_on(agent)
 
         world.undo_after(self.seconds, undo)
@@ -94,22 +94,22 @@ class HostReplaced(Fault):
     returns as a new agent."""
 
     def available(self, world: World) -> bool:
-        return len(_powered(world)) > 1
+        return len(_powered_agents(world)) > 1
 
     def inject(self, world: World) -> None:
-        agent = chosen(_powered(world), self.pick)
+        agent = chosen(_powered_agents(world), self.pick)
         world.mesos.power_off(agent)
         world.mesos.mark_agent_gone(agent)
         world.undo_after(self.seconds, lambda: world.mesos.power_on(agent, new_id=True))
 
 
-def _running(world: World) -> list[str]:
+def _running_agents(world: World) -> list[str]:
     mesos = world.mesos
     daemons = [(name, mesos.daemon(name)) for name in mesos.agents]
-    return [name for name, one in daemons if one is not None and not one.paused]
+    return [name for name, daemon in daemons if daemon is not None and not daemon.paused]
 
 
-def _powered(world: World) -> list[str]:
+def _powered_agents(world: World) -> list[str]:
     return [name for name in world.mesos.agents if world.hosts[name].up]
 
 
@@ -117,7 +117,7 @@ def _powered(world: World) -> list[str]:
 
 
 NEVER = 3600.0
-"""Seconds.  A fault of this length usually lasts until all faults stop."""
+"""A fault of this length usually lasts until all faults stop."""
 
 
 @frozen(kw_only=True)
@@ -129,18 +129,22 @@ class PowerCut(Fault):
     group = "power"
 
     def available(self, world: World) -> bool:
-        return bool(_powered(world)) and world.mesos.master.running
+        return bool(_powered_agents(world)) and world.mesos.master.running
 
     def inject(self, world: World) -> None:
-        off, mesos, new_id = _powered(world), world.mesos, self.pick % 5 == 0
-        for agent in off:
+        agents = _powered_agents(world)
+        mesos = world.mesos
+        new_id = self.pick % 5 == 0
+        for agent in agents:
             mesos.power_off(agent)
         mesos.kill_master()
         world.scheduler.kill()
         world.undo_after(self.seconds / 4, mesos.start_master)
-        for number, agent in enumerate(off):
-            late = NEVER if number == self.pick % 4 else self.seconds * (1 + number) / len(off)
-            world.undo_after(late, partial(mesos.power_on, agent, new_id=new_id))
+        for number, agent in enumerate(agents):
+            downtime = (
+                NEVER if number == self.pick % 4 else self.seconds * (1 + number) / len(agents)
+            )
+            world.undo_after(downtime, partial(mesos.power_on, agent, new_id=new_id))
 
 
 @frozen(kw_only=True)
@@ -167,15 +171,15 @@ class DiskLost(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
-        dark = [name for name in world.mesos.agents if not world.hosts[name].up]
-        agent = chosen(dark or _powered(world), self.pick)
+        powered_off = [name for name in world.mesos.agents if not world.hosts[name].up]
+        agent = chosen(powered_off or _powered_agents(world), self.pick)
         world.mesos.power_off(agent)
         erase_data(world, agent)
         world.undo_after(self.seconds, partial(world.mesos.power_on, agent))
 
 
 def erase_data(world: World, agent: str) -> None:
-    """Delete the contents of all sandboxes and volumes on that machine."""
+    """Delete the contents of all sandboxes and volumes on the machine of `agent`."""
     host = world.hosts[agent]
     folders = {path.partition("/data/")[0].partition("/aside/")[0] for path in host.disk.paths}
     for folder in sorted(folders):
@@ -235,7 +239,7 @@ class MasterVanishes(Fault):
 
 
 AT_LEAST = 1.0
-"""Seconds until an agent knows that an executor has ended."""
+"""The time until an agent notices that an executor has exited."""
 
 
 @frozen(kw_only=True)
@@ -246,14 +250,15 @@ class VolumeOfferedLate(Fault):
     group = "volumes"
 
     def available(self, world: World) -> bool:
-        return bool(_on_volumes(world))
+        return bool(_executors_with_volumes(world))
 
     def inject(self, world: World) -> None:
-        executor = chosen(_on_volumes(world), self.pick)
-        elsewhere, host = world.mesos.registry.offered_elsewhere, executor.container.host.name
-        elsewhere.add(host)
+        executor = chosen(_executors_with_volumes(world), self.pick)
+        offered_elsewhere = world.mesos.registry.offered_elsewhere
+        host = executor.container.host.name
+        offered_elsewhere.add(host)
         executor.kill()
-        world.undo_after(self.seconds, partial(elsewhere.discard, host))
+        world.undo_after(self.seconds, partial(offered_elsewhere.discard, host))
 
 
 @frozen(kw_only=True)
@@ -264,18 +269,19 @@ class VolumeDestroyed(Fault):
     group = "volumes"
 
     def available(self, world: World) -> bool:
-        return bool(_on_volumes(world)) and world.mesos.master.running
+        return bool(_executors_with_volumes(world)) and world.mesos.master.running
 
     def inject(self, world: World) -> None:
-        executor = chosen(_on_volumes(world), self.pick)
-        elsewhere, host = world.mesos.registry.offered_elsewhere, executor.container.host.name
-        elsewhere.add(host)
+        executor = chosen(_executors_with_volumes(world), self.pick)
+        offered_elsewhere = world.mesos.registry.offered_elsewhere
+        host = executor.container.host.name
+        offered_elsewhere.add(host)
         executor.kill()
         volume = executor.container.volume.rpartition("/")[2]
 
         def undo() -> None:
             world.mesos.destroy_volume(host, volume)
-            elsewhere.discard(host)
+            offered_elsewhere.discard(host)
 
         world.undo_after(max(self.seconds, AT_LEAST), undo)
 
@@ -288,13 +294,13 @@ class VolumeUnderAnotherId(Fault):
     group = "volumes"
 
     def available(self, world: World) -> bool:
-        return bool(_on_volumes(world))
+        return bool(_executors_with_volumes(world))
 
     def inject(self, world: World) -> None:
-        agent = chosen(_on_volumes(world), self.pick).container.host.name
+        agent = chosen(_executors_with_volumes(world), self.pick).container.host.name
         world.mesos.power_off(agent)
         world.undo_after(self.seconds, partial(world.mesos.power_on, agent, new_id=True))
 
 
-def _on_volumes(world: World) -> list[ExecutorHost]:
-    return [one for one in world.executors.running if one.container.volume]
+def _executors_with_volumes(world: World) -> list[ExecutorHost]:
+    return [executor for executor in world.executors.running if executor.container.volume]

@@ -31,32 +31,38 @@ class MajorityKilled(Fault):
     def inject(self, world: World) -> None:
         running = list(world.executors.running)
         if len(running) > 4 and self.pick % 3 == 0:
-            self._while_one_is_behind(world, running)
+            self._kill_with_lagging_survivor(world, running)
             return
         kill_a_majority(world, self.pick, 0.0 if self.pick % 2 else self.seconds)
 
-    def _while_one_is_behind(self, world: World, running: list[ExecutorHost]) -> None:
-        behind = chosen(running, self.pick)
-        host, others = behind.container.host.name, world.mesos.agents
-        away = [(host, other) for other in others if other != host]
-        for pair in away:
-            world.network.cut(*pair)
+    def _kill_with_lagging_survivor(self, world: World, running: list[ExecutorHost]) -> None:
+        """Cut one member off while clients write, then kill all others except one follower."""
+        lagging = chosen(running, self.pick)
+        host = lagging.container.host.name
+        agents = world.mesos.agents
+        links = [(host, other) for other in agents if other != host]
+        for link in links:
+            world.network.cut(*link)
 
         def kill() -> None:
-            for pair in away:
-                world.network.heal(*pair)
+            for link in links:
+                world.network.heal(*link)
             # Spare a follower, because a surviving leader would let the lagging member catch up.
-            followers = [one for one in running if one is not behind and not _leads(one)]
+            followers = [
+                executor
+                for executor in running
+                if executor is not lagging and not _is_leader(executor)
+            ]
             spared = [chosen(followers, self.pick)] if followers else []
-            for one in () if world.healed else running:
-                if one is not behind and one not in spared:
-                    one.kill()
+            for executor in () if world.healed else running:
+                if executor is not lagging and executor not in spared:
+                    executor.kill()
 
         # Long enough for a few writes.
         world.undo_after(3 * world.options.write_pause, kill)
 
 
-def _leads(executor: ExecutorHost) -> bool:
+def _is_leader(executor: ExecutorHost) -> bool:
     process = executor.etcd
     return process is not None and process.serving_peers and process.raft.leadership is not None
 
@@ -98,19 +104,19 @@ class MajorityCutOff(Fault):
 
     def inject(self, world: World) -> None:
         network = world.network
-        away = majority(hosts(world), self.pick)
-        clients = self.pick % 2 == 0
-        others = [p for p in network.parties if p not in away]
-        if clients:
+        isolated = majority(hosts(world), self.pick)
+        clients_can_write = self.pick % 2 == 0
+        others = [endpoint for endpoint in network.parties if endpoint not in isolated]
+        if clients_can_write:
             others.remove("client")
-        for one in away:
+        for host in isolated:
             for other in others:
-                network.cut(one, other)
+                network.cut(host, other)
 
         def undo() -> None:
-            for one in away:
+            for host in isolated:
                 for other in others:
-                    network.heal(one, other)
+                    network.heal(host, other)
 
         world.undo_after(long_enough(world, self.pick, self.seconds), undo)
 
@@ -127,20 +133,26 @@ class TimeOutInterrupted(Fault):
         return len(hosts(world)) > 2 and world.mesos.master.running
 
     def inject(self, world: World) -> None:
-        network, clock = world.network, world.clock
-        away = majority(hosts(world), self.pick)
-        pairs = [(one, p) for one in away for p in network.parties if p not in away]
-        given_up = 6 * world.options.ping_timeout + 2.0
-        long = given_up + 0.6 * world.initial_settings.reseed_timeout
+        network = world.network
+        clock = world.clock
+        isolated = majority(hosts(world), self.pick)
+        links = [
+            (host, endpoint)
+            for host in isolated
+            for endpoint in network.parties
+            if endpoint not in isolated
+        ]
+        detection_seconds = 6 * world.options.ping_timeout + 2.0
+        period_seconds = detection_seconds + 0.6 * world.initial_settings.reseed_timeout
 
         def cut() -> None:
             if not world.healed:
-                for pair in pairs:
-                    network.cut(*pair)
+                for link in links:
+                    network.cut(*link)
 
         def heal() -> None:
-            for pair in pairs:
-                network.heal(*pair)
+            for link in links:
+                network.heal(*link)
 
         def interrupt() -> None:
             if world.healed:
@@ -153,8 +165,8 @@ class TimeOutInterrupted(Fault):
                 clock.call_after(10.0 + self.seconds, cut)
 
         cut()
-        clock.call_after(long, interrupt)
-        world.undo_after(2 * long + given_up + self.seconds, heal)
+        clock.call_after(period_seconds, interrupt)
+        world.undo_after(2 * period_seconds + detection_seconds + self.seconds, heal)
 
 
 @frozen(kw_only=True)
@@ -169,13 +181,17 @@ class SchedulerSeesNobody(Fault):
 
     def inject(self, world: World) -> None:
         network = world.network
-        pairs = [(one.host.name, agent) for one in world.schedulers for agent in world.mesos.agents]
-        for pair in pairs:
-            network.cut(*pair)
+        links = [
+            (scheduler.host.name, agent)
+            for scheduler in world.schedulers
+            for agent in world.mesos.agents
+        ]
+        for link in links:
+            network.cut(*link)
 
         def undo() -> None:
-            for pair in pairs:
-                network.heal(*pair)
+            for link in links:
+                network.heal(*link)
 
         world.undo_after(long_enough(world, self.pick, self.seconds), undo)
 
@@ -213,8 +229,8 @@ class SurvivorsDiskFull(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        left = kill_a_majority(world, self.pick, 0.0)
-        disk = chosen(left, self.pick // 3).container.host.disk
+        survivors = kill_a_majority(world, self.pick, 0.0)
+        disk = chosen(survivors, self.pick // 3).container.host.disk
         disk.full = True
 
         def undo() -> None:
@@ -234,8 +250,8 @@ class SurvivorsDataDamaged(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        left = kill_a_majority(world, self.pick, 0.0, leave=2)
-        etcd = chosen(left, self.pick // 3).etcd
+        survivors = kill_a_majority(world, self.pick, 0.0, leave=2)
+        etcd = chosen(survivors, self.pick // 3).etcd
         if etcd is not None and etcd.directory is not None:
             etcd.directory.damaged = True
             if self.pick % 2:
@@ -268,11 +284,11 @@ class MajorityWithoutEtcd(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        running = majority(list(world.executors.running), self.pick)
+        victims = majority(list(world.executors.running), self.pick)
         until = world.clock.now + self.seconds
 
         def kill() -> None:
-            for executor in running:
+            for executor in victims:
                 if executor.etcd is not None:
                     executor.etcd.kill()
             if world.clock.now < until and not world.healed:
@@ -284,30 +300,32 @@ class MajorityWithoutEtcd(Fault):
 def kill_a_majority(
     world: World, pick: int, within: float, *, leave: int = 1
 ) -> list[ExecutorHost]:
-    """Kill the containers of a `majority` within `within` seconds, and return the survivors."""
+    """Kill a majority of the containers over `within` seconds, and return the survivors."""
     running = list(world.executors.running)
-    fallen = majority(running, pick, leave)
-    for number, executor in enumerate(fallen):
-        world.clock.call_after(within * number / len(fallen), executor.kill)
-    return [one for one in running if one not in fallen]
+    victims = majority(running, pick, leave)
+    for number, executor in enumerate(victims):
+        world.clock.call_after(within * number / len(victims), executor.kill)
+    return [executor for executor in running if executor not in victims]
 
 
-def majority(of: list[T], pick: int, leave: int = 1) -> list[T]:
+def majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
     """Return the smallest majority, or for some picks all but `leave` items if that is more."""
-    least = len(of) // 2 + 1
-    count = least if pick // 7 % 2 else max(least, len(of) - leave)
-    return [of[(pick // 14 + number) % len(of)] for number in range(count)]
+    quorum = len(items) // 2 + 1
+    count = quorum if pick // 7 % 2 else max(quorum, len(items) - leave)
+    return [items[(pick // 14 + number) % len(items)] for number in range(count)]
 
 
 def hosts(world: World) -> list[str]:
     """Return the names of the machines that run an executor."""
-    found: dict[str, None] = {}
+    names: dict[str, None] = {}
     for executor in world.executors.running:
-        found[executor.container.host.name] = None
-    return list(found)
+        names[executor.container.host.name] = None
+    return list(names)
 
 
 def long_enough(world: World, pick: int, seconds: float) -> float:
     """Return a duration that outlasts Mesos' agent timeout, and for most picks a reseed too."""
-    until = 5 * world.options.ping_timeout + seconds
-    return until + (world.initial_settings.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0)
+    past_agent_timeout = 5 * world.options.ping_timeout + seconds
+    return past_agent_timeout + (
+        world.initial_settings.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0
+    )

@@ -39,8 +39,8 @@ class MasterAway(Fault):
 
     def inject(self, world: World) -> None:
         world.mesos.kill_master()
-        agents_after = float(self.pick % 60)
-        world.undo_after(self.seconds, lambda: world.mesos.start_master(agents_after))
+        max_register_delay = float(self.pick % 60)
+        world.undo_after(self.seconds, lambda: world.mesos.start_master(max_register_delay))
 
 
 @frozen(kw_only=True)
@@ -133,7 +133,7 @@ def schedule(world: World, host: str) -> None:
 def unschedule(world: World, host: str) -> None:
     """Remove `host` from the maintenance schedule, and rescind its inverse offer."""
     if world.mesos.registry.maintenance.pop(host, None) is not None:
-        _take_back(world, host)
+        _rescind_inverse_offer(world, host)
 
 
 def ask_to_leave(world: World, member: Member) -> None:
@@ -144,7 +144,7 @@ def ask_to_leave(world: World, member: Member) -> None:
     world.scheduler.post(InverseOffersReceived(offers=(offer,)))
 
 
-def _take_back(world: World, host: str) -> None:
+def _rescind_inverse_offer(world: World, host: str) -> None:
     world.scheduler.post(InverseOfferRescinded(offer_id=f"inverse-{host}"))
 
 
@@ -181,11 +181,11 @@ class SchedulePostedAgain(Fault):
 
     def inject(self, world: World) -> None:
         for host in world.mesos.registry.maintenance:
-            _take_back(world, host)
+            _rescind_inverse_offer(world, host)
         if self.pick % 2:
-            world.clock.call_after(AGAIN, self._repeat, world)
+            world.clock.call_after(AGAIN, self._repeat_inverse_offers, world)
 
-    def _repeat(self, world: World) -> None:
+    def _repeat_inverse_offers(self, world: World) -> None:
         for member in _members(world):
             if member.hostname in world.mesos.registry.maintenance:
                 ask_to_leave(world, member)

@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 CHANGES = (AddLearner, PromoteLearner, RemoveMember)
 CUT_FOR = 6.0
-"""Seconds, longer than the timeout of a request."""
+"""This is longer than the timeout of a request."""
 LOOKS_EVERY = 0.1
 """Seconds between two checks for a joining member."""
 HANGS = 12.0
-"""Seconds, longer than an executor waits for its agent's answer."""
+"""This is longer than an executor waits for its agent's response."""
 
 
 @frozen(kw_only=True)
@@ -31,10 +31,10 @@ class DataDestroyed(Fault):
     """A member's data directory is deleted, and its etcd crashes."""
 
     def available(self, world: World) -> bool:
-        return bool(_ready(world))
+        return bool(_serving_etcds(world))
 
     def inject(self, world: World) -> None:
-        process = chosen(_ready(world), self.pick)
+        process = chosen(_serving_etcds(world), self.pick)
         process.host.disk.delete(process.options.data_directory)
         process.kill()
 
@@ -44,15 +44,15 @@ class MemberAddedByHand(Fault):
     """The operator adds a learner or a voter directly in etcd, and never starts it."""
 
     def available(self, world: World) -> bool:
-        return bool(_ready(world))
+        return bool(_serving_etcds(world))
 
     def inject(self, world: World) -> None:
-        through = chosen(_ready(world), self.pick)
+        etcd = chosen(_serving_etcds(world), self.pick)
         agent = chosen(world.mesos.agents, self.pick // 7)
-        # One voter that never starts would be the end of a cluster of one.
-        several = len(through.raft.state.voters) > 2
+        # A voter that never starts would cost a one-member cluster its quorum.
+        tolerates_dead_voter = len(etcd.raft.state.voters) > 2
         url = f"http://{agent}:{20000 + self.pick % 1000}"
-        world.operator.add(through, url, learner=not several or self.pick % 2 == 0)
+        world.operator.add(etcd, url, learner=not tolerates_dead_voter or self.pick % 2 == 0)
 
 
 @frozen(kw_only=True)
@@ -60,12 +60,12 @@ class MemberRemovedByHand(Fault):
     """The operator removes a member directly in etcd.  etcd refuses if that is unsafe."""
 
     def available(self, world: World) -> bool:
-        return any(len(p.raft.state.voters) > 2 for p in _ready(world))
+        return any(len(etcd.raft.state.voters) > 2 for etcd in _serving_etcds(world))
 
     def inject(self, world: World) -> None:
-        through = chosen(_ready(world), self.pick)
-        members = sorted(through.raft.state.members)
-        world.operator.remove(through, chosen(members, self.pick // 7))
+        etcd = chosen(_serving_etcds(world), self.pick)
+        members = sorted(etcd.raft.state.members)
+        world.operator.remove(etcd, chosen(members, self.pick // 7))
 
 
 @frozen(kw_only=True)
@@ -81,7 +81,7 @@ class JoinerKilled(Fault):
         def kill(joiner: ExecutorHost) -> None:
             world.clock.call_after(delay, joiner.kill)
 
-        _when_somebody_joins(world, self.seconds, kill)
+        _on_next_joiner(world, self.seconds, kill)
 
 
 @frozen(kw_only=True)
@@ -94,10 +94,11 @@ class JoinerLosesItsAgent(Fault):
         return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
-        def lose(joiner: ExecutorHost) -> None:
+        def disrupt_agent(joiner: ExecutorHost) -> None:
             if joiner.etcd is None:
                 return
-            mesos, agent = world.mesos, joiner.etcd.host.name
+            mesos = world.mesos
+            agent = joiner.etcd.host.name
             if self.pick % 2:
                 mesos.pause_agent(agent)
                 world.undo_after(HANGS + self.seconds, lambda: mesos.restart_agent(agent))
@@ -105,7 +106,7 @@ class JoinerLosesItsAgent(Fault):
                 mesos.kill_agent(agent)
                 world.undo_after(1.0 + self.seconds, lambda: mesos.start_agent(agent))
 
-        _when_somebody_joins(world, self.seconds, lose)
+        _on_next_joiner(world, self.seconds, disrupt_agent)
 
 
 @frozen(kw_only=True)
@@ -122,7 +123,7 @@ class JoinerStalls(Fault):
                 process.pause()
                 world.undo_after(self.seconds * 10, process.resume)
 
-        _when_somebody_joins(world, self.seconds, stall)
+        _on_next_joiner(world, self.seconds, stall)
 
 
 @frozen(kw_only=True)
@@ -134,8 +135,9 @@ class AnswersLost(Fault):
         return world.network.fate is None
 
     def inject(self, world: World) -> None:
-        random, agents = world.random, world.mesos.agents
-        schedulers = [one.host.name for one in world.schedulers]
+        random = world.random
+        agents = world.mesos.agents
+        schedulers = [scheduler.host.name for scheduler in world.schedulers]
 
         def fate(message: Message, source: str, target: str) -> float | None:
             if message is Message.REPLY and source in agents and target in schedulers:
@@ -160,22 +162,23 @@ class CutAtChange(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        def act(command: Command) -> bool:
+        def on_command(command: Command) -> bool:
             if world.healed:
                 return True
             if isinstance(command, CHANGES) and world.random.random() < 0.5:
-                # Once it is on its way: what never left is known not to be done.
+                # Cut after the request is sent.  Otherwise the scheduler would know that it failed.
                 agent = world.network.party_at(address_of(command.client_url)[0])
                 world.clock.call_after(0.0, self._cut, world, agent)
             return False
 
-        world.scheduler.watch(act)
+        world.scheduler.watch(on_command)
 
     def _cut(self, world: World, agent: str) -> None:
-        network, scheduler = world.network, world.scheduler.host.name
-        answer_only = world.random.random() < 0.7
-        network.cut(agent, scheduler, one_way=answer_only)
-        world.undo_after(CUT_FOR, lambda: network.heal(agent, scheduler, one_way=answer_only))
+        network = world.network
+        scheduler = world.scheduler.host.name
+        response_only = world.random.random() < 0.7
+        network.cut(agent, scheduler, one_way=response_only)
+        world.undo_after(CUT_FOR, lambda: network.heal(agent, scheduler, one_way=response_only))
 
 
 @frozen(kw_only=True)
@@ -187,23 +190,26 @@ class PortTaken(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
-        agent, network = chosen(world.mesos.agents, self.pick), world.network
+        agent = chosen(world.mesos.agents, self.pick)
+        network = world.network
         first, last = world.mesos.disks[agent].spec.ports
-        port = next(p for p in range(first, last + 1) if network.listener(agent, p) is None)
-        stranger = _Stranger()
-        network.listen(agent, port, stranger)
-        world.undo_after(self.seconds * 4, lambda: network.unlisten(agent, port, stranger))
+        port = next(
+            port for port in range(first, last + 1) if network.listener(agent, port) is None
+        )
+        listener = _ForeignListener()
+        network.listen(agent, port, listener)
+        world.undo_after(self.seconds * 4, lambda: network.unlisten(agent, port, listener))
 
 
-class _Stranger:
+class _ForeignListener:
     """A program that does not speak etcd's protocols."""
 
     def receive(self, _request: object, exchange: Exchange) -> None:
-        """Hang up."""
+        """Reset the connection."""
         exchange.reset()
 
 
-def _ready(world: World) -> list[EtcdProcess]:
+def _serving_etcds(world: World) -> list[EtcdProcess]:
     """Return the etcd processes that serve, or none while the record has no members.
 
     That spares a cluster before its adoption, because the scheduler refuses an unhealthy cluster.
@@ -211,34 +217,39 @@ def _ready(world: World) -> list[EtcdProcess]:
     record = world.books.durable
     if record is None or not record.members:
         return []
-    return [p for p in world.etcd.processes if p.ready and not p.paused]
+    return [etcd for etcd in world.etcd.processes if etcd.ready and not etcd.paused]
 
 
-def _when_somebody_joins(world: World, seconds: float, act: Callable[[ExecutorHost], None]) -> None:
-    """Call `act` once with the next executor of a member that does not vote yet."""
-    wanted = True
+def _on_next_joiner(world: World, seconds: float, callback: Callable[[ExecutorHost], None]) -> None:
+    """Call `callback` once with the executor of the next member that joins.
 
-    def look() -> None:
-        nonlocal wanted
-        if not wanted:
+    Stop waiting after 60 s plus 10 times `seconds`.
+    """
+    waiting = True
+
+    def poll() -> None:
+        nonlocal waiting
+        if not waiting:
             return
-        joiner = next((one for one in world.executors.running if _joins(one)), None)
+        joiner = next(
+            (executor for executor in world.executors.running if _is_joining(executor)), None
+        )
         if joiner is None:
-            world.clock.call_after(LOOKS_EVERY, look)
+            world.clock.call_after(LOOKS_EVERY, poll)
         else:
-            wanted = False
-            act(joiner)
+            waiting = False
+            callback(joiner)
 
-    def forget() -> None:
-        nonlocal wanted
-        wanted = False
+    def stop_waiting() -> None:
+        nonlocal waiting
+        waiting = False
 
-    world.undo_after(60.0 + seconds * 10, forget)
-    look()
+    world.undo_after(60.0 + seconds * 10, stop_waiting)
+    poll()
 
 
-def _joins(one: ExecutorHost) -> bool:
-    etcd = one.etcd
+def _is_joining(executor: ExecutorHost) -> bool:
+    etcd = executor.etcd
     return etcd is not None and etcd.options.initial_cluster_state == "existing" and not votes(etcd)
 
 
@@ -260,27 +271,29 @@ class VoterDiesAtChange(Fault):
 
     def inject(self, world: World) -> None:
         kinds = (AddLearner,) if self.pick % 2 else CHANGES
-        left = self.pick // 2 % 3
+        changes_left = self.pick // 2 % 3
         delay = self.pick // 6 % 5 / 20
 
-        def act(command: Command) -> bool:
-            nonlocal left
+        def on_command(command: Command) -> bool:
+            nonlocal changes_left
             if world.healed:
                 return True
             if not isinstance(command, kinds):
                 return False
-            left -= 1
-            if left < 0:
-                world.clock.call_after(delay, self._kill, world, command.member)
-            return left < 0
+            changes_left -= 1
+            if changes_left < 0:
+                world.clock.call_after(delay, self._kill_other_voter, world, command.member)
+            return changes_left < 0
 
-        world.scheduler.watch(act)
+        world.scheduler.watch(on_command)
 
-    def _kill(self, world: World, changed: str) -> None:
+    def _kill_other_voter(self, world: World, changed_member: str) -> None:
         voters = [
-            one
-            for one in world.executors.running
-            if one.etcd is not None and votes(one.etcd) and one.etcd.options.name != changed
+            executor
+            for executor in world.executors.running
+            if executor.etcd is not None
+            and votes(executor.etcd)
+            and executor.etcd.options.name != changed_member
         ]
         if voters:
             chosen(voters, self.pick).kill()
@@ -296,20 +309,21 @@ class TwoFailDifferently(Fault):
 
     def inject(self, world: World) -> None:
         voters = _voters(world)
-        unseen = chosen(voters, self.pick)
-        other = chosen([one for one in voters if one is not unseen], self.pick // 7)
-        network, agent = world.network, unseen.host.name
-        late = 5 * world.options.ping_timeout + world.settings.member_timeout
+        unreachable = chosen(voters, self.pick)
+        other = chosen([etcd for etcd in voters if etcd is not unreachable], self.pick // 7)
+        network = world.network
+        agent = unreachable.host.name
+        timeout_seconds = 5 * world.options.ping_timeout + world.settings.member_timeout
         network.cut(agent, "master")
-        world.undo_after(late + 60.0, lambda: network.heal(agent, "master"))
+        world.undo_after(timeout_seconds + 60.0, lambda: network.heal(agent, "master"))
 
-        def stop() -> None:
+        def freeze_other() -> None:
             if not world.healed:
                 other.pause()
                 world.undo_after(50.0, other.resume)
 
-        world.clock.call_after(late - self.pick // 49 % 40, stop)
+        world.clock.call_after(timeout_seconds - self.pick // 49 % 40, freeze_other)
 
 
 def _voters(world: World) -> list[EtcdProcess]:
-    return [one for one in world.etcd.processes if one.ready and not one.paused and votes(one)]
+    return [etcd for etcd in world.etcd.processes if etcd.ready and not etcd.paused and votes(etcd)]

@@ -23,7 +23,7 @@ class WayCut(Fault):
 
     def inject(self, world: World) -> None:
         network = world.network
-        a, b = _two(network.parties, self.pick)
+        a, b = _choose_pair(network.parties, self.pick)
         one_way = self.pick % 3 == 0
         network.cut(a, b, one_way=one_way)
         world.undo_after(self.seconds, lambda: network.heal(a, b, one_way=one_way))
@@ -38,9 +38,9 @@ class PartyIsolated(Fault):
 
     def inject(self, world: World) -> None:
         network = world.network
-        party = chosen(network.parties, self.pick)
-        network.isolate(party)
-        world.undo_after(self.seconds, lambda: _rejoin(world, (party,)))
+        endpoint = chosen(network.parties, self.pick)
+        network.isolate(endpoint)
+        world.undo_after(self.seconds, lambda: _reconnect(world, (endpoint,)))
 
 
 @frozen(kw_only=True)
@@ -63,8 +63,8 @@ class AgentUnreachable(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
-        given_up = 5 * world.options.ping_timeout
-        _cut_from_master(world, self.pick, given_up + self.pick % 120 + self.seconds)
+        agent_timeout = 5 * world.options.ping_timeout
+        _cut_from_master(world, self.pick, agent_timeout + self.pick % 120 + self.seconds)
 
 
 @frozen(kw_only=True)
@@ -77,10 +77,10 @@ class AgentsSplit(Fault):
 
     def inject(self, world: World) -> None:
         agents = world.mesos.agents
-        first = tuple(a for n, a in enumerate(agents) if self.pick >> n & 1)
-        second = tuple(a for a in agents if a not in first)
+        first = tuple(agent for bit, agent in enumerate(agents) if self.pick >> bit & 1)
+        second = tuple(agent for agent in agents if agent not in first)
         world.network.partition(first, second)
-        world.undo_after(self.seconds, lambda: _rejoin(world, first, second))
+        world.undo_after(self.seconds, lambda: _reconnect(world, first, second))
 
 
 @frozen(kw_only=True)
@@ -92,7 +92,7 @@ class LinkSlow(Fault):
 
     def inject(self, world: World) -> None:
         network = world.network
-        a, b = _two(network.parties, self.pick)
+        a, b = _choose_pair(network.parties, self.pick)
         network.slow(a, b, 0.1 + self.pick % 20 / 10)
         world.undo_after(self.seconds, lambda: network.slow(a, b, 0.0))
 
@@ -112,8 +112,10 @@ class MessagesLost(Fault):
             if source == target:
                 return 0.0
             drawn = random.random()
-            # A stream of raft messages loses none without being cut: see the cuts for that.
-            if drawn < 0.03 and not (message is Message.PEER and _etcds(world, source, target)):
+            # A Raft stream loses messages only when its link is cut, which other faults cover.
+            if drawn < 0.03 and not (
+                message is Message.PEER and _all_run_etcd(world, source, target)
+            ):
                 return None
             return random.uniform(0.0, 3.0) if drawn < 0.1 else 0.0
 
@@ -142,27 +144,28 @@ class LateAfterCuts(Fault):
         world.undo_after(self.seconds * 4, undo)
 
 
-def _etcds(world: World, *parties: str) -> bool:
+def _all_run_etcd(world: World, *endpoints: str) -> bool:
     """Return whether all of these machines run etcd."""
     machines = {process.host.name for process in world.etcd.processes}
-    return machines.issuperset(parties)
+    return machines.issuperset(endpoints)
 
 
-def _two(parties: Sequence[str], pick: int) -> tuple[str, str]:
-    a = chosen(parties, pick)
-    return a, chosen([p for p in parties if p != a], pick // len(parties))
+def _choose_pair(endpoints: Sequence[str], pick: int) -> tuple[str, str]:
+    a = chosen(endpoints, pick)
+    return a, chosen([other for other in endpoints if other != a], pick // len(endpoints))
 
 
 def _cut_from_master(world: World, pick: int, seconds: float) -> None:
-    network, agent = world.network, chosen(world.mesos.agents, pick)
+    network = world.network
+    agent = chosen(world.mesos.agents, pick)
     network.cut(agent, "master")
     world.undo_after(seconds, lambda: network.heal(agent, "master"))
 
 
-def _rejoin(world: World, *groups: tuple[str, ...]) -> None:
+def _reconnect(world: World, *groups: tuple[str, ...]) -> None:
     """Heal the links between each group and all machines outside it."""
     for group in groups:
-        for party in group:
+        for endpoint in group:
             for other in world.network.parties:
-                if other != party and other not in group:
-                    world.network.heal(party, other)
+                if other != endpoint and other not in group:
+                    world.network.heal(endpoint, other)

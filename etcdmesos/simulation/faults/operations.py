@@ -173,11 +173,13 @@ class UsersSwitched(Fault):
     group = "users"
 
     def available(self, world: World) -> bool:
-        return any(p.ready for p in world.etcd.processes)
+        return any(process.ready for process in world.etcd.processes)
 
     def inject(self, world: World) -> None:
-        on = any(p.raft.state.users for p in world.etcd.processes if p.ready)
-        world.operator.switch_users(not on)
+        auth_enabled = any(
+            process.raft.state.users for process in world.etcd.processes if process.ready
+        )
+        world.operator.switch_users(not auth_enabled)
         if not world.has_etcd_user:
             seconds = SWITCHED_FOR * self.seconds
             world.undo_after(seconds, lambda: world.operator.switch_users(False))
@@ -213,10 +215,10 @@ class OutsiderAway(Fault):
     group = "outsiders"
 
     def available(self, world: World) -> bool:
-        return bool(_machines(world))
+        return bool(_powered_external_hosts(world))
 
     def inject(self, world: World) -> None:
-        host = chosen(_machines(world), self.pick)
+        host = chosen(_powered_external_hosts(world), self.pick)
         host.power_off()
         world.undo_after(AWAY * self.seconds, host.power_on)
 
@@ -251,7 +253,7 @@ class MovedOut(Fault):
         world.outsiders.move_out()
 
 
-def _machines(world: World) -> list[Host]:
+def _powered_external_hosts(world: World) -> list[Host]:
     if world.outsiders is None:
         return []
     return [host for host in world.hosts.all() if world.outsiders.has(host.name) and host.up]

@@ -18,13 +18,11 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 MINUTES = 200.0
-"""Seconds: longer than the scheduler waits for a seed to serve."""
+"""This is longer than the scheduler waits for a seed member to serve."""
 ORDER_ARRIVES = 0.1
-"""Seconds."""
 WRITES = 3
 """How many writes, roughly, a member misses before the next machine fails."""
 BACKUP_TAKES = 15.0
-"""Seconds, at most."""
 
 
 @frozen(kw_only=True)
@@ -38,7 +36,7 @@ class LongOutage(Fault):
         return world.mesos.master.running and world.zookeeper.available
 
     def inject(self, world: World) -> None:
-        _outage(world, self.pick, self.seconds)
+        _start_outage(world, self.pick, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -57,11 +55,11 @@ class OutageWhileSeeding(Fault):
             kill_everybody(world, 0.0)
         else:
             kill_a_majority(world, self.pick, 0.0)
-        begin = partial(_outage, world, self.pick, self.seconds)
+        begin = partial(_start_outage, world, self.pick, self.seconds)
         at_order(world, orders.Seed, lambda _: world.clock.call_after(ORDER_ARRIVES, begin))
 
 
-def _outage(world: World, pick: int, seconds: float) -> None:
+def _start_outage(world: World, pick: int, seconds: float) -> None:
     fault = (MasterAway, StoreAway)[pick % 2](pick=pick // 2, seconds=MINUTES + seconds)
     if not world.healed and fault.available(world):
         fault.inject(world)
@@ -78,13 +76,18 @@ class StaggeredPowerCut(Fault):
         return len(hosts(world)) > 1
 
     def inject(self, world: World) -> None:
-        first, *others = _in_turn(world, self.pick)
+        first, *others = _hosts_in_failure_order(world, self.pick)
         gap = WRITES * world.options.write_pause
-        later = long_enough(world, self.pick, self.seconds)
-        dark = gap * len(others) + self.seconds
-        _power_cut(world, first, 0.0, dark)
+        outage_seconds = long_enough(world, self.pick, self.seconds)
+        first_returns_after = gap * len(others) + self.seconds
+        _power_cut(world, first, 0.0, first_returns_after)
         for number, host in enumerate(others, 1):
-            _power_cut(world, host, gap * number, dark + later * number / len(others))
+            _power_cut(
+                world,
+                host,
+                gap * number,
+                first_returns_after + outage_seconds * number / len(others),
+            )
 
 
 @frozen(kw_only=True)
@@ -98,29 +101,33 @@ class SurvivorOlderThanBackup(Fault):
         return world.storage is not None and len(hosts(world)) > 2
 
     def inject(self, world: World) -> None:
-        first, *others = _in_turn(world, self.pick)
-        behind = WRITES * world.options.write_pause
-        dark = behind + BACKUP_TAKES
+        first, *others = _hosts_in_failure_order(world, self.pick)
+        lag_seconds = WRITES * world.options.write_pause
+        others_fail_after = lag_seconds + BACKUP_TAKES
         # Without the pause, the scheduler would replace the member that is behind.
-        world.operator.pause(round(dark) + 1)
-        world.clock.call_after(behind, world.operator.back_up)
-        _power_cut(world, first, 0.0, dark + 1.0)
-        reseeded = 5 * world.options.ping_timeout + world.initial_settings.reseed_timeout + 60.0
+        world.operator.pause(round(others_fail_after) + 1)
+        world.clock.call_after(lag_seconds, world.operator.back_up)
+        _power_cut(world, first, 0.0, others_fail_after + 1.0)
+        reseed_seconds = (
+            5 * world.options.ping_timeout + world.initial_settings.reseed_timeout + 60.0
+        )
         for host in others:
-            _power_cut(world, host, dark, dark + reseeded + self.seconds)
+            _power_cut(
+                world, host, others_fail_after, others_fail_after + reseed_seconds + self.seconds
+            )
 
 
-def _in_turn(world: World, pick: int) -> list[str]:
+def _hosts_in_failure_order(world: World, pick: int) -> list[str]:
     first = chosen(hosts(world), pick)
     return [first, *(host for host in hosts(world) if host != first)]
 
 
-def _power_cut(world: World, host: str, off: float, on: float) -> None:
-    """Power `host` off after `off` seconds, and on again `on` seconds from now."""
+def _power_cut(world: World, host: str, off_after: float, on_after: float) -> None:
+    """Power `host` off and on again.  Both delays are in seconds from now."""
 
     def cut() -> None:
         if not world.healed:
             world.mesos.power_off(host)
 
-    world.clock.call_after(off, cut)
-    world.undo_after(on, partial(world.mesos.power_on, host))
+    world.clock.call_after(off_after, cut)
+    world.undo_after(on_after, partial(world.mesos.power_on, host))

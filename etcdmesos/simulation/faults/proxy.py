@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 LONG_ENOUGH = 120.0
-"""Seconds.  A fault must last this long to show that the proxy fails to serve during it."""
+"""A fault must last this long to show that the proxy fails to serve during it."""
 
 
 @frozen(kw_only=True)
@@ -61,8 +61,8 @@ class ProxyRestartedWithoutRecord(Fault):
 
     def inject(self, world: World) -> None:
         assert world.proxy is not None
-        earlier = chosen(world.records.history, self.pick // 2)
-        world.records.restore(earlier if self.pick % 2 else None)
+        earlier_record = chosen(world.records.history, self.pick // 2)
+        world.records.restore(earlier_record if self.pick % 2 else None)
         world.proxy.kill()
         world.undo_after(LONG_ENOUGH + self.seconds, world.operator.rebuild_when_asked)
 

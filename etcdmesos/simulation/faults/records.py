@@ -59,6 +59,7 @@ class RecordLostInPowerCut(Fault):
 
 
 def _has_served(world: World) -> bool:
+    """Return whether the cluster has ever served clients, and was not adopted."""
     record = world.books.durable
     return record is not None and record.served and world.outsiders is None
 
@@ -80,7 +81,8 @@ class FlagForgotten(Fault):
             return
         if not self.available(world):
             return
-        adopt, restore = world.settings.adopt, world.settings.restore
+        adopt = world.settings.adopt
+        restore = world.settings.restore
         world.restart_schedulers(adopt=(), restore=evolve(restore, source=None))
         seconds = 30.0 + self.seconds
         world.undo_after(seconds, lambda: world.restart_schedulers(adopt=adopt, restore=restore))

@@ -38,14 +38,15 @@ class HitAtOrder(Fault):
         return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        kind, delay = ORDERS[self.pick % len(ORDERS)], self.pick // 5 % 8 / 10
-        what = HITS[self.pick // 40 % len(HITS)]
+        kind = ORDERS[self.pick % len(ORDERS)]
+        delay = self.pick // 5 % 8 / 10
+        failure = HITS[self.pick // 40 % len(HITS)]
         kill_a_majority(world, self.pick, 0.0, leave=2)
 
-        def happen(order: orders.Order) -> None:
-            world.clock.call_after(delay, hit, world, what, order.task_id, self.seconds)
+        def schedule_failure(command: orders.Order) -> None:
+            world.clock.call_after(delay, hit, world, failure, command.task_id, self.seconds)
 
-        at_order(world, kind, happen)
+        at_order(world, kind, schedule_failure)
 
 
 @frozen(kw_only=True)
@@ -60,21 +61,21 @@ class OldQuorumReturns(Fault):
 
     def inject(self, world: World) -> None:
         network = world.network
-        away = majority(hosts(world), self.pick)
-        others = [p for p in network.parties if p not in away]
-        apart = self.pick % 2 == 0
-        pairs = [(one, other) for one in away for other in others]
-        pairs += [(a, b) for a in away for b in away if a < b] if apart else []
-        for pair in pairs:
-            network.cut(*pair)
+        isolated = majority(hosts(world), self.pick)
+        others = [endpoint for endpoint in network.parties if endpoint not in isolated]
+        from_each_other = self.pick % 2 == 0
+        links = [(host, other) for host in isolated for other in others]
+        links += [(a, b) for a in isolated for b in isolated if a < b] if from_each_other else []
+        for link in links:
+            network.cut(*link)
 
         def undo() -> None:
-            for pair in pairs:
-                network.heal(*pair)
+            for link in links:
+                network.heal(*link)
 
-        after = self.pick // 8 % 20 / 10
+        delay = self.pick // 8 % 20 / 10
         kind = ORDERS[self.pick // 2 % 4]
-        at_order(world, kind, lambda _: world.clock.call_after(after, undo))
+        at_order(world, kind, lambda _: world.clock.call_after(delay, undo))
         world.undo_after(2 * long_enough(world, self.pick, self.seconds), undo)
 
 
@@ -89,9 +90,11 @@ class OrdersLost(Fault):
         return world.mesos.registry.message_fate is None
 
     def inject(self, world: World) -> None:
-        random, registry = world.random, world.mesos.registry
+        random = world.random
+        registry = world.mesos.registry
 
         def fate() -> Sequence[float]:
+            """Return the delay of each copy of a message that arrives: none, one or two."""
             drawn = random.random()
             if drawn < 0.25:
                 return ()
@@ -122,23 +125,23 @@ class OrderOvertaken(Fault):
 
     def inject(self, world: World) -> None:
         registry = world.mesos.registry
-        late = world.config.zk_session_timeout_seconds + 5.0 + self.pick % 30
+        delay = world.config.zk_session_timeout_seconds + 5.0 + self.pick % 30
         kill_a_majority(world, self.pick, 0.0, leave=2)
 
-        def overtake() -> None:
+        def kill_scheduler() -> None:
             registry.message_fate = None
             world.scheduler.kill()
 
-        def act(command: Command) -> bool:
+        def on_command(command: Command) -> bool:
             if world.healed:
                 return True
             if not isinstance(command, SendMessage) or registry.message_fate is not None:
                 return False
-            registry.message_fate = lambda: (late,)
-            world.clock.call_after(A_MOMENT, overtake)
+            registry.message_fate = lambda: (delay,)
+            world.clock.call_after(A_MOMENT, kill_scheduler)
             return True
 
-        world.scheduler.watch(act)
+        world.scheduler.watch(on_command)
 
 
 @frozen(kw_only=True)
@@ -153,17 +156,17 @@ class OperatorReseeds(Fault):
 
     def inject(self, world: World) -> None:
         model = world.scheduler.model
-        names = [m.name for m in model.record.members] if model is not None else []
-        named = chosen(names, self.pick // 2) if names and self.pick % 2 else ""
-        world.operator.reseed(named)
+        names = [member.name for member in model.record.members] if model is not None else []
+        seed_name = chosen(names, self.pick // 2) if names and self.pick % 2 else ""
+        world.operator.reseed(seed_name)
 
 
 # Restores
 
 
-_WAYS = ("refusing", "stalled", "cutting")
+_READ_FAILURE_MODES = ("refusing", "stalled", "cutting")
 """The failures of a backup target that affect reads."""
-_AFTER = 4.0
+_MAX_DELAY_SECONDS = 4.0
 """The longest delay, in seconds, between a command and the failure that follows it."""
 
 
@@ -192,14 +195,15 @@ class HitDuringRestore(Fault):
         return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
-        what, delay = HITS[self.pick // 4 % len(HITS)], self.pick // 24 % 16 / 16 * _AFTER
+        failure = HITS[self.pick // 4 % len(HITS)]
+        delay = self.pick // 24 % 16 / 16 * _MAX_DELAY_SECONDS
         kill_everybody(world, 0.0)
 
-        def happen(task_id: str) -> None:
-            whom = what if task_id else "scheduler"
-            world.clock.call_after(delay, hit, world, whom, task_id, self.seconds)
+        def schedule_failure(task_id: str) -> None:
+            applicable_failure = failure if task_id else "scheduler"
+            world.clock.call_after(delay, hit, world, applicable_failure, task_id, self.seconds)
 
-        at_stage(world, self.pick % 4, happen)
+        at_stage(world, self.pick % 4, schedule_failure)
 
 
 @frozen(kw_only=True)
@@ -215,31 +219,33 @@ class TargetFailsRestore(Fault):
 
     def inject(self, world: World) -> None:
         kill_everybody(world, 0.0)
-        break_it = (self._misbehave, self._cut_target, self._cut_agents)[self.pick // 4 % 3]
-        delay = self.pick // 12 % 16 / 16 * _AFTER
-        at_stage(world, self.pick % 4, lambda _: world.clock.call_after(delay, break_it, world))
+        disrupt = (self._break_target, self._cut_target, self._cut_agents)[self.pick // 4 % 3]
+        delay = self.pick // 12 % 16 / 16 * _MAX_DELAY_SECONDS
+        at_stage(world, self.pick % 4, lambda _: world.clock.call_after(delay, disrupt, world))
 
-    def _misbehave(self, world: World) -> None:
-        way = _WAYS[self.pick // 192 % len(_WAYS)]
-        setattr(world.storage, way, not world.healed)
-        world.undo_after(self.seconds * 2, lambda: setattr(world.storage, way, False))
+    def _break_target(self, world: World) -> None:
+        mode = _READ_FAILURE_MODES[self.pick // 192 % len(_READ_FAILURE_MODES)]
+        setattr(world.storage, mode, not world.healed)
+        world.undo_after(self.seconds * 2, lambda: setattr(world.storage, mode, False))
 
     def _cut_target(self, world: World) -> None:
-        self._cut(world, [(one.host.name, PARTY) for one in world.schedulers])
+        self._cut(world, [(scheduler.host.name, PARTY) for scheduler in world.schedulers])
 
     def _cut_agents(self, world: World) -> None:
-        schedulers = [one.host.name for one in world.schedulers]
-        self._cut(world, [(one, agent) for one in schedulers for agent in world.mesos.agents])
+        schedulers = [scheduler.host.name for scheduler in world.schedulers]
+        self._cut(
+            world, [(scheduler, agent) for scheduler in schedulers for agent in world.mesos.agents]
+        )
 
-    def _cut(self, world: World, pairs: list[tuple[str, str]]) -> None:
+    def _cut(self, world: World, links: list[tuple[str, str]]) -> None:
         if world.healed:
             return
-        for pair in pairs:
-            world.network.cut(*pair)
+        for link in links:
+            world.network.cut(*link)
 
         def undo() -> None:
-            for pair in pairs:
-                world.network.heal(*pair)
+            for link in links:
+                world.network.heal(*link)
 
         world.undo_after(self.seconds * 2, undo)
 
@@ -272,9 +278,9 @@ class OperatorRestores(Fault):
         return world.storage is not None and world.scheduler.model is not None
 
     def inject(self, world: World) -> None:
-        whole = world.operator.restorable()
-        if whole and self.pick % 2:
-            world.operator.restore(chosen(whole, self.pick // 2).name)
+        backups = world.operator.restorable()
+        if backups and self.pick % 2:
+            world.operator.restore(chosen(backups, self.pick // 2).name)
         else:
             world.operator.restore(older=self.pick // 2 % 2 == 0)
 
@@ -290,19 +296,20 @@ class OperatorSetsBack(Fault):
         return bool(world.operator.restorable())
 
     def inject(self, world: World) -> None:
-        whole = world.operator.restorable()
-        world.operator.restore(chosen(whole, self.pick).name, over_living=True)
-        kind = _WHILE_SET_BACK[self.pick // 8 % len(_WHILE_SET_BACK)]
-        what, delay = HITS[self.pick // 32 % len(HITS)], self.pick // 192 % 8 / 10
+        backups = world.operator.restorable()
+        world.operator.restore(chosen(backups, self.pick).name, over_living=True)
+        kind = _ROLLBACK_COMMANDS[self.pick // 8 % len(_ROLLBACK_COMMANDS)]
+        failure = HITS[self.pick // 32 % len(HITS)]
+        delay = self.pick // 192 % 8 / 10
 
-        def happen(order: orders.Order) -> None:
-            world.clock.call_after(delay, hit, world, what, order.task_id, self.seconds)
+        def schedule_failure(command: orders.Order) -> None:
+            world.clock.call_after(delay, hit, world, failure, command.task_id, self.seconds)
 
         if kind is not None:
-            at_order(world, kind, happen)
+            at_order(world, kind, schedule_failure)
 
 
-_WHILE_SET_BACK = (None, orders.Hold, orders.FetchBackup, orders.Seed)
+_ROLLBACK_COMMANDS = (None, orders.Hold, orders.FetchBackup, orders.Seed)
 
 
 def kill_everybody(world: World, within: float) -> None:
@@ -312,38 +319,38 @@ def kill_everybody(world: World, within: float) -> None:
         world.clock.call_after(within * number / len(running), executor.kill)
 
 
-def at_stage(world: World, number: int, happen: Callable[[str], object]) -> None:
-    """Call `happen` when a backup is next verified (0), published (1), fetched (2) or restored (3).
+def at_stage(world: World, stage: int, callback: Callable[[str], object]) -> None:
+    """Call `callback` when a restore next reaches `stage`, unless all faults have stopped.
 
-    It gets the ID of the task that does this, or "" for the scheduler.  It is not called once all
-    faults have stopped.
+    The stages are: verify (0), publish (1), fetch (2) and restore (3).  The callback receives the
+    ID of the task that does the work, or "" for the scheduler.
     """
 
-    def act(command: Command) -> bool:
+    def on_command(command: Command) -> bool:
         if world.healed:
             return True
         task_id = ""
         kind: type = type(command)
         if isinstance(command, SendMessage):
-            order = orders.decode(command.data)
-            kind = type(order)
-            task_id = order.task_id
-        if kind is not _STAGES[number]:
+            decoded = orders.decode(command.data)
+            kind = type(decoded)
+            task_id = decoded.task_id
+        if kind is not _RESTORE_STAGES[stage]:
             return False
-        happen(task_id)
+        callback(task_id)
         return True
 
-    world.scheduler.watch(act)
+    world.scheduler.watch(on_command)
 
 
-_STAGES: tuple[type, ...] = (CheckBackup, PublishSnapshot, orders.FetchBackup, orders.Seed)
+_RESTORE_STAGES: tuple[type, ...] = (CheckBackup, PublishSnapshot, orders.FetchBackup, orders.Seed)
 
 
 # Backups
 
 
-_HITS = tuple(what for what in HITS if what != "disk")
-"""A backup needs no room on the agent."""
+_BACKUP_FAILURES = tuple(failure for failure in HITS if failure != "disk")
+"""A full disk is omitted, because a backup needs no space on the agent."""
 
 
 @frozen(kw_only=True)
@@ -356,14 +363,16 @@ class TargetMisbehaves(Fault):
     WAYS = ("refusing", "stalled", "full", "cutting", "truncating", "mute")
 
     def available(self, world: World) -> bool:
-        return world.storage is not None and not getattr(world.storage, self._way)
+        return world.storage is not None and not getattr(world.storage, self._failure_mode)
 
     def inject(self, world: World) -> None:
-        setattr(world.storage, self._way, True)
-        world.undo_after(self.seconds * 4, lambda: setattr(world.storage, self._way, False))
+        setattr(world.storage, self._failure_mode, True)
+        world.undo_after(
+            self.seconds * 4, lambda: setattr(world.storage, self._failure_mode, False)
+        )
 
     @property
-    def _way(self) -> str:
+    def _failure_mode(self) -> str:
         return self.WAYS[self.pick % len(self.WAYS)]
 
 
@@ -381,13 +390,13 @@ class TargetOutOfReach(Fault):
         network = world.network
         schedulers = tuple(scheduler.host.name for scheduler in world.schedulers)
         choices = (schedulers, world.mesos.agents, (*schedulers, *world.mesos.agents))
-        apart = choices[self.pick % len(choices)]
-        for party in apart:
-            network.cut(party, PARTY)
+        isolated = choices[self.pick % len(choices)]
+        for endpoint in isolated:
+            network.cut(endpoint, PARTY)
 
         def undo() -> None:
-            for party in apart:
-                network.heal(party, PARTY)
+            for endpoint in isolated:
+                network.heal(endpoint, PARTY)
 
         world.undo_after(self.seconds * 4, undo)
 
@@ -404,13 +413,14 @@ class HitDuringBackup(Fault):
 
     def inject(self, world: World) -> None:
         world.operator.back_up()
-        reading, delay = self.pick % 3 == 0, self.pick // 3 % 16 / 4
-        what = _HITS[self.pick // 48 % len(_HITS)]
+        during_verification = self.pick % 3 == 0
+        delay = self.pick // 3 % 16 / 4
+        failure = _BACKUP_FAILURES[self.pick // 48 % len(_BACKUP_FAILURES)]
 
-        def happen(order: orders.Order) -> None:
-            world.clock.call_after(delay, hit, world, what, order.task_id, self.seconds)
+        def schedule_failure(backup: orders.Order) -> None:
+            world.clock.call_after(delay, hit, world, failure, backup.task_id, self.seconds)
 
-        def read(command: Command) -> bool:
+        def kill_at_verification(command: Command) -> bool:
             if world.healed:
                 return True
             if not isinstance(command, VerifyBackup):
@@ -418,10 +428,10 @@ class HitDuringBackup(Fault):
             world.clock.call_after(delay / 4, world.scheduler.kill)
             return True
 
-        if reading:
-            world.scheduler.watch(read)
+        if during_verification:
+            world.scheduler.watch(kill_at_verification)
         else:
-            at_order(world, orders.Backup, happen)
+            at_order(world, orders.Backup, schedule_failure)
 
 
 @frozen(kw_only=True)

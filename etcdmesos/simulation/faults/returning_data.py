@@ -27,11 +27,13 @@ class DisksMountedLate(Fault):
         return bool(hosts(world))
 
     def inject(self, world: World) -> None:
-        late = long_enough(world, self.pick, self.seconds)
+        outage_seconds = long_enough(world, self.pick, self.seconds)
         for number, host in enumerate(_victims(world, self.pick)):
             boot_without_disk(world, host)
             restart = self.pick // 2 % 2 == 0
-            world.undo_after(late + number * self.seconds, partial(mount, world, host, restart))
+            world.undo_after(
+                outage_seconds + number * self.seconds, partial(mount, world, host, restart)
+            )
 
 
 @frozen(kw_only=True)
@@ -45,15 +47,16 @@ class DeclaredDeadReturn(Fault):
         return bool(hosts(world))
 
     def inject(self, world: World) -> None:
-        noticed = 6 * world.options.ping_timeout + 15.0
+        detection_seconds = 6 * world.options.ping_timeout + 15.0
         for number, host in enumerate(_victims(world, self.pick), 1):
             world.mesos.power_off(host)
-            back = noticed + BOOT_SECONDS + number * self.seconds
-            world.undo_after(back, partial(world.mesos.power_on, host))
-        world.clock.call_after(noticed, world.operator.declare_dead)
+            downtime = detection_seconds + BOOT_SECONDS + number * self.seconds
+            world.undo_after(downtime, partial(world.mesos.power_on, host))
+        world.clock.call_after(detection_seconds, world.operator.declare_dead)
 
 
 def _victims(world: World, pick: int) -> list[str]:
+    """Return the machines of all members.  An odd `pick` spares one, unless it is the only one."""
     return hosts(world)[pick % 2 :] or hosts(world)
 
 

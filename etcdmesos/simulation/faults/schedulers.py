@@ -48,16 +48,16 @@ class SchedulerCrashes(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        left = self.pick % 7
+        commands_left = self.pick % 7
 
-        def due(command: Command) -> bool:
-            nonlocal left
+        def should_crash(command: Command) -> bool:
+            nonlocal commands_left
             if isinstance(command, ProbeMember | ProbeProgress):
                 return False
-            left -= 1
-            return left < 0
+            commands_left -= 1
+            return commands_left < 0
 
-        world.scheduler.crash_before(due)
+        world.scheduler.crash_before(should_crash)
 
 
 @frozen(kw_only=True)
@@ -68,16 +68,19 @@ class SchedulerCrashesAtLaunch(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        left = self.pick % (world.initial_settings.cluster_size + 1)
+        launches_left = self.pick % (world.initial_settings.cluster_size + 1)
 
-        def due(command: Command) -> bool:
-            nonlocal left
+        def should_crash(command: Command) -> bool:
+            nonlocal launches_left
             if not isinstance(command, Launch):
-                return left <= 0 and self.pick % 2 == 1 and isinstance(command, Acknowledge)
-            left -= 1
-            return left < 0
+                # An odd `pick` also crashes after the launch, at the next acknowledgement.
+                return (
+                    launches_left <= 0 and self.pick % 2 == 1 and isinstance(command, Acknowledge)
+                )
+            launches_left -= 1
+            return launches_left < 0
 
-        world.scheduler.crash_before(due)
+        world.scheduler.crash_before(should_crash)
 
 
 @frozen(kw_only=True)
@@ -88,18 +91,19 @@ class SchedulerCrashesAtChange(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        left, after = self.pick // 2 % 3, self.pick % 2 == 1
+        changes_left = self.pick // 2 % 3
+        crash_after = self.pick % 2 == 1
 
-        def due(command: Command) -> bool:
-            nonlocal left
-            if left < 0:
+        def should_crash(command: Command) -> bool:
+            nonlocal changes_left
+            if changes_left < 0:
                 return True
             if isinstance(command, AddLearner | PromoteLearner | RemoveMember):
-                left -= 1
-                return left < 0 and not after
+                changes_left -= 1
+                return changes_left < 0 and not crash_after
             return False
 
-        world.scheduler.crash_before(due)
+        world.scheduler.crash_before(should_crash)
 
 
 @frozen(kw_only=True)
@@ -158,17 +162,18 @@ class SchedulerReplaced(Fault):
     scheduler resumes after `seconds`."""
 
     def available(self, world: World) -> bool:
-        return world.scheduler.running and all(one.host.up for one in world.schedulers)
+        return world.scheduler.running and all(scheduler.host.up for scheduler in world.schedulers)
 
     def inject(self, world: World) -> None:
         old = world.scheduler
-        (new,) = (one for one in world.schedulers if one is not old)
+        (new,) = (scheduler for scheduler in world.schedulers if scheduler is not old)
         old.pause()
         if world.settings.elected:
             world.zookeeper.expire_sessions_of(old.process)
         else:
-            # Nobody starts the old one again: two would take over from each other for ever.
-            old.supervised, new.supervised = False, True
+            # Do not restart the old scheduler, or the two would keep taking over from each other.
+            old.supervised = False
+            new.supervised = True
         new.start()
         world.undo_after(self.seconds, old.resume)
 
@@ -192,7 +197,7 @@ class SchedulerCutFromZooKeeper(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        _cut(world, ZOOKEEPER, self.pick % 4 == 0, self.seconds)
+        _cut_scheduler_from(world, ZOOKEEPER, self.pick % 4 == 0, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -203,7 +208,7 @@ class SchedulerCutFromMaster(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        _cut(world, MASTER, self.pick % 4 == 0, self.seconds)
+        _cut_scheduler_from(world, MASTER, self.pick % 4 == 0, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -211,12 +216,14 @@ class StandbyKilled(Fault):
     """The standby scheduler is killed.  Its supervisor restarts it."""
 
     def available(self, world: World) -> bool:
-        return any(one.running for one in world.schedulers if one is not world.scheduler)
+        return any(
+            scheduler.running for scheduler in world.schedulers if scheduler is not world.scheduler
+        )
 
     def inject(self, world: World) -> None:
-        for one in world.schedulers:
-            if one is not world.scheduler:
-                one.kill()
+        for scheduler in world.schedulers:
+            if scheduler is not world.scheduler:
+                scheduler.kill()
 
 
 @frozen(kw_only=True)
@@ -225,35 +232,39 @@ class TakeoverContested(Fault):
     which it takes over, and loses its session.  Meanwhile a third scheduler can take over."""
 
     def available(self, world: World) -> bool:
-        return world.scheduler.running and all(one.host.up for one in world.schedulers)
+        return world.scheduler.running and all(scheduler.host.up for scheduler in world.schedulers)
 
     def inject(self, world: World) -> None:
         first, second = world.schedulers
 
-        def contest(claims: SchedulerHost, other: SchedulerHost) -> None:
-            for one in world.schedulers:
-                one.at_claim(None)
+        def contest(successor: SchedulerHost, other: SchedulerHost) -> None:
+            for scheduler in world.schedulers:
+                scheduler.at_claim(None)
             if world.healed:
                 return
-            world.clock.call_after(0.0, self._contest, world, claims, other)
+            world.clock.call_after(0.0, self._freeze_successor, world, successor, other)
 
         first.at_claim(lambda: contest(first, second))
         second.at_claim(lambda: contest(second, first))
         world.scheduler.kill()
 
-    def _contest(self, world: World, claims: SchedulerHost, other: SchedulerHost) -> None:
-        claims.pause()
-        world.zookeeper.expire_sessions_of(claims.process)
+    def _freeze_successor(
+        self, world: World, successor: SchedulerHost, other: SchedulerHost
+    ) -> None:
+        successor.pause()
+        world.zookeeper.expire_sessions_of(successor.process)
         if not world.settings.elected:
-            claims.supervised, other.supervised = False, True
+            successor.supervised = False
+            other.supervised = True
         other.start()
-        world.undo_after(2.0 + self.seconds, claims.resume)
+        world.undo_after(2.0 + self.seconds, successor.resume)
 
 
-def _cut(world: World, party: str, one_way: bool, seconds: float) -> None:
-    network, host = world.network, world.scheduler.host.name
-    network.cut(host, party, one_way=one_way)
-    world.undo_after(seconds, lambda: network.heal(host, party, one_way=one_way))
+def _cut_scheduler_from(world: World, endpoint: str, one_way: bool, seconds: float) -> None:
+    network = world.network
+    host = world.scheduler.host.name
+    network.cut(host, endpoint, one_way=one_way)
+    world.undo_after(seconds, lambda: network.heal(host, endpoint, one_way=one_way))
 
 
 # Faults of ZooKeeper.
@@ -283,6 +294,7 @@ class SavesUnknown(Fault):
         random = world.random
 
         def fate() -> tuple[bool, bool]:
+            """Draw whether a write is applied, and whether it is answered."""
             return random.random() < 0.5, random.random() < 0.5
 
         def undo() -> None:

@@ -23,7 +23,8 @@ class BareMountPoint(Fault):
     def available(self, world: World) -> bool:
         if world.options.backups_lost:
             return False  # the scheduler might never see this fault end
-        record, storage = world.books.durable, world.storage
+        record = world.books.durable
+        storage = world.storage
         return storage is not None and not storage.bare and record is not None and record.served
 
     def inject(self, world: World) -> None:

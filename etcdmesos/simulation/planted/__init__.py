@@ -1,6 +1,6 @@
-"""A registry of planted bugs: the proof that the simulation can find what it is there to find.
+"""Deliberate bugs in the controllers, which prove that the simulation's oracles detect them.
 
-Nothing in here is reached by the product.
+The daemons never run this code.
 """
 
 from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register themselves

@@ -16,7 +16,7 @@ def knows_machines_only_by_address() -> Cores:
     """A machine with a new address counts as lost.  An older copy becomes the cluster, although the
     newest one is reachable."""
 
-    def at_its_address(offers: Sequence[Offer], member: Member, _record: Record) -> list[Offer]:
+    def match_by_address(offers: Sequence[Offer], member: Member, _record: Record) -> list[Offer]:
         return [offer for offer in offers if offer.address == member.host]
 
-    return replacing(real_cores(), places, offers_of_members_machine=at_its_address)
+    return replacing(real_cores(), places, offers_of_members_machine=match_by_address)

@@ -1,4 +1,4 @@
-"""Planted bugs about what is bootstrapped, when, and beside what."""
+"""Planted bugs in bootstrapping a cluster, and in the failover between schedulers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from etcdmesos.statemachine.step import CommandFailed, Event, SaveFailed
 from etcdmesos.statemachine.step import Step as CoreStep
 
 IMPATIENT = 15.0
-"""Seconds."""
 
 
 @planted("only_the_hopeless_are_given_up", "served_is_for_ever", "members_leave_the_list_first")
@@ -33,11 +32,11 @@ def bootstraps_again_when_all_are_dead() -> Cores:
             return context.update_record(members=(), served=False, cluster_id="")
         return ACTIONS["plan_bootstrap"](context)
 
-    def all_gone(context: Context) -> bool:
-        watching = context.model.phase in ("healthy", "degraded")
-        return watching and CONDITIONS["all_members_lost"](context)
+    def all_members_lost(context: Context) -> bool:
+        was_serving = context.model.phase in ("healthy", "degraded")
+        return was_serving and CONDITIONS["all_members_lost"](context)
 
-    def late_to_join(context: Context) -> bool:
+    def served_but_incomplete(context: Context) -> bool:
         return CONDITIONS["served_but_incomplete"](context) and not CONDITIONS["all_members_lost"](
             context
         )
@@ -45,8 +44,8 @@ def bootstraps_again_when_all_are_dead() -> Cores:
     return scheduler_with(
         conditions={
             "never_served": never_served,
-            "served_but_incomplete": late_to_join,
-            "all_members_lost": all_gone,
+            "served_but_incomplete": served_but_incomplete,
+            "all_members_lost": all_members_lost,
         },
         actions={"plan_bootstrap": plan},
     )
@@ -56,21 +55,21 @@ def bootstraps_again_when_all_are_dead() -> Cores:
 def forgets_that_it_served() -> Cores:
     """A new scheduler loads the members, but forgets that the cluster has served."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         return ACTIONS["handle_record_loaded"](context).update_record(served=False)
 
-    return scheduler_with(actions={"handle_record_loaded": take})
+    return scheduler_with(actions={"handle_record_loaded": handle})
 
 
 @planted("serving_is_noted")
 def does_not_note_that_it_serves() -> Cores:
     """The scheduler does not record that it has seen a member serving."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_member_probed"](context)
-        return done.update_record(served=context.model.record.served)
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_member_probed"](context)
+        return result.update_record(served=context.model.record.served)
 
-    return scheduler_with(actions={"handle_member_probed": take})
+    return scheduler_with(actions={"handle_member_probed": handle})
 
 
 @planted("no_bootstrap_beside_backups")
@@ -83,15 +82,17 @@ def bootstraps_beside_its_backups() -> Cores:
 def bootstraps_beside_a_namesake() -> Cores:
     """The scheduler ignores the tasks of another framework with the same name."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MasterStateRead)
-        ours = context.model.record.framework_id
-        only = tuple(one for one in event.state.frameworks if one.id == ours)
-        alone = evolve(event, state=evolve(event.state, frameworks=only))
-        return ACTIONS["handle_master_state_read"](evolve(context, event=alone))
+        framework_id = context.model.record.framework_id
+        own_frameworks = tuple(
+            framework for framework in event.state.frameworks if framework.id == framework_id
+        )
+        filtered_event = evolve(event, state=evolve(event.state, frameworks=own_frameworks))
+        return ACTIONS["handle_master_state_read"](evolve(context, event=filtered_event))
 
-    return scheduler_with(actions={"handle_master_state_read": take})
+    return scheduler_with(actions={"handle_master_state_read": handle})
 
 
 @planted("looks_around_before_a_bootstrap")
@@ -99,29 +100,32 @@ def what_is_shown_is_all_there_is() -> Cores:
     """The master's ACLs hide all frameworks, and the scheduler concludes that no other cluster has
     its name."""
 
-    def take(context: Context) -> Context:
-        event, ours = context.event, context.model.record.framework_id
+    def handle(context: Context) -> Context:
+        event = context.event
+        framework_id = context.model.record.framework_id
         assert isinstance(event, e.MasterStateRead)
-        own = ListedFramework(id=ours, name="", active=True, connected=True, tasks=())
-        if ours not in {framework.id for framework in event.state.frameworks}:
-            shown = (*event.state.frameworks, own)
-            event = evolve(event, state=evolve(event.state, frameworks=shown))
+        own_framework = ListedFramework(
+            id=framework_id, name="", active=True, connected=True, tasks=()
+        )
+        if framework_id not in {framework.id for framework in event.state.frameworks}:
+            frameworks = (*event.state.frameworks, own_framework)
+            event = evolve(event, state=evolve(event.state, frameworks=frameworks))
         return ACTIONS["handle_master_state_read"](evolve(context, event=event))
 
-    return scheduler_with(actions={"handle_master_state_read": take})
+    return scheduler_with(actions={"handle_master_state_read": handle})
 
 
 @planted("looks_around_before_a_bootstrap")
 def does_not_wait_for_agents() -> Cores:
     """The scheduler does not wait for agents that the master still expects to return."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MasterStateRead)
-        complete = evolve(event, state=evolve(event.state, outstanding_agents=0))
-        return ACTIONS["handle_master_state_read"](evolve(context, event=complete))
+        filtered_event = evolve(event, state=evolve(event.state, outstanding_agents=0))
+        return ACTIONS["handle_master_state_read"](evolve(context, event=filtered_event))
 
-    return scheduler_with(actions={"handle_master_state_read": take})
+    return scheduler_with(actions={"handle_master_state_read": handle})
 
 
 @planted("only_the_hopeless_are_given_up")
@@ -131,9 +135,9 @@ def gives_up_a_quorum() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         members = model.record.members
-        late = context.now - model.start_attempt_since > IMPATIENT
-        if members and late and not any(m.step is Step.REMOVING for m in members):
-            leaving = tuple(evolve(m, step=Step.REMOVING) for m in members)
+        timed_out = context.now - model.start_attempt_since > IMPATIENT
+        if members and timed_out and not any(member.step is Step.REMOVING for member in members):
+            leaving = tuple(evolve(member, step=Step.REMOVING) for member in members)
             return context.update_record(members=leaving)
         return ACTIONS["plan_bootstrap"](context)
 
@@ -147,19 +151,22 @@ def one_dead_member_ends_the_attempt() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         members = model.record.members
-        if any(model.has_exited(m) for m in members) and members[0].step is not Step.REMOVING:
-            leaving = tuple(evolve(m, step=Step.REMOVING) for m in members)
+        if (
+            any(model.has_exited(member) for member in members)
+            and members[0].step is not Step.REMOVING
+        ):
+            leaving = tuple(evolve(member, step=Step.REMOVING) for member in members)
             return context.update_record(members=leaving)
         return ACTIONS["plan_bootstrap"](context)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
 
-# Planted bugs of several schedulers: who acts when, and what is fenced by what.
+# Planted bugs in the election and the fencing of schedulers.
 
 
 NOT_SAVED = "the record was not saved"
-"""Why a command failed whose step was not saved."""
+"""The reason in CommandFailed when the command's step could not be saved."""
 
 
 @planted("only_the_leader_acts")
@@ -172,11 +179,11 @@ def acts_after_suspension() -> Cores:
 def goes_on_without_its_session() -> Cores:
     """An elected scheduler stays active even after it loses its session."""
 
-    def nothing(context: Context) -> Context:
+    def ignore(context: Context) -> Context:
         return context
 
     return scheduler_with(
-        actions={"handle_leadership_suspended": nothing, "handle_leadership_lost": nothing}
+        actions={"handle_leadership_suspended": ignore, "handle_leadership_lost": ignore}
     )
 
 
@@ -184,23 +191,23 @@ def goes_on_without_its_session() -> Cores:
 def a_standby_takes_the_record_over() -> Cores:
     """Every scheduler that reads the record claims the next epoch, even a standby."""
 
-    def take(context: Context) -> Context:
-        leads = evolve(context.model.leadership, held=True)
-        return ACTIONS["handle_record_loaded"](context.update(leadership=leads))
+    def handle(context: Context) -> Context:
+        leadership = evolve(context.model.leadership, held=True)
+        return ACTIONS["handle_record_loaded"](context.update(leadership=leadership))
 
-    return scheduler_with(actions={"handle_record_loaded": take})
+    return scheduler_with(actions={"handle_record_loaded": handle})
 
 
 @planted("the_failed_over_stay_away", "the_core_takes_everything_in")
 def kicks_the_other_off() -> Cores:
     """The scheduler treats "Framework failed over" as a broken connection, and subscribes again."""
 
-    def give_up(context: Context) -> Context:
-        done = ACTIONS["handle_framework_refused"](context)
-        ends = any(isinstance(command, Exit) for command in done.commands)
-        return context if ends else done
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_framework_refused"](context)
+        exits = any(isinstance(command, Exit) for command in result.commands)
+        return context if exits else result
 
-    return scheduler_with(actions={"handle_framework_refused": give_up})
+    return scheduler_with(actions={"handle_framework_refused": handle})
 
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
@@ -208,11 +215,11 @@ def takes_an_unknown_epoch_for_its_own() -> Cores:
     """The scheduler assumes that it wrote any record with its epoch, even if its first save was
     never confirmed (a bug that the simulation found)."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         store = evolve(context.model.store, epoch_claim_failed=False)
         return ACTIONS["handle_record_loaded"](context.update(store=store))
 
-    return scheduler_with(actions={"handle_record_loaded": take})
+    return scheduler_with(actions={"handle_record_loaded": handle})
 
 
 @planted("changes_follow_a_write")
@@ -221,14 +228,17 @@ def asks_again_without_a_fence() -> Cores:
 
     def around(step: ClusterStep) -> ClusterStep:
         def unfenced(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
-            done = step(model, event, now)
-            asks = any(isinstance(command, MEMBERSHIP_COMMANDS) for command in done.commands)
-            if not asks or done.save is None:
-                return done
+            result = step(model, event, now)
+            changes_membership = any(
+                isinstance(command, MEMBERSHIP_COMMANDS) for command in result.commands
+            )
+            if not changes_membership or result.save is None:
+                return result
             sequence = model.record.sequence
-            if evolve(done.save, sequence=sequence) != model.record:
-                return done
-            return evolve(done, save=None, model=evolve(done.model, record=model.record))
+            # Skip only a save that changes nothing but the sequence number.
+            if evolve(result.save, sequence=sequence) != model.record:
+                return result
+            return evolve(result, save=None, model=evolve(result.model, record=model.record))
 
         return unfenced
 
@@ -239,19 +249,26 @@ def asks_again_without_a_fence() -> Cores:
 def takes_an_unknown_write_for_done() -> Cores:
     """The scheduler assumes that an unanswered save succeeded, and sends the step's commands."""
 
-    def note(context: Context) -> Context:
+    def handle_save_failed(context: Context) -> Context:
         event = context.event
         assert isinstance(event, SaveFailed)
         return ACTIONS["handle_save_failed"](context) if event.conflict else context
 
-    def take(context: Context) -> Context:
+    def handle_command_result(context: Context) -> Context:
         event = context.event
         if isinstance(event, CommandFailed) and event.reason == NOT_SAVED:
-            matters = isinstance(event.command, (Subscribe, Launch, *MEMBERSHIP_COMMANDS))
-            return context.emit(event.command) if matters else context
+            needs_saved_record = isinstance(
+                event.command, (Subscribe, Launch, *MEMBERSHIP_COMMANDS)
+            )
+            return context.emit(event.command) if needs_saved_record else context
         return ACTIONS["handle_command_result"](context)
 
-    return scheduler_with(actions={"handle_save_failed": note, "handle_command_result": take})
+    return scheduler_with(
+        actions={
+            "handle_save_failed": handle_save_failed,
+            "handle_command_result": handle_command_result,
+        }
+    )
 
 
 @planted("nothing_grows_beside_written_data", "it_ends_well")
@@ -259,11 +276,11 @@ def replacements_found_a_cluster() -> Cores:
     """A replacement is launched like an initial member, as if there were no cluster to join."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        known = {member.name for member in context.model.record.members}
-        for member in done.model.record.members:
-            if member.name not in known and member.role is Role.LEARNER:
-                done = done.update_member(evolve(member, initial_state="new"))
-        return done
+        result = ACTIONS["plan_membership"](context)
+        existing_names = {member.name for member in context.model.record.members}
+        for member in result.model.record.members:
+            if member.name not in existing_names and member.role is Role.LEARNER:
+                result = result.update_member(evolve(member, initial_state="new"))
+        return result
 
     return planned_by(plan)

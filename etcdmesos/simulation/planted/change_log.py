@@ -1,4 +1,4 @@
-"""Planted bugs in the change log: in what is stored, and in what is made of it."""
+"""Planted bugs in storing the change log, and in restoring from it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,6 @@ from etcdmesos.simulation.planted.registry import planted, replacing
 from etcdmesos.statemachine.step import Event
 
 A_LITTLE = 3.0
-"""Seconds."""
 
 
 @planted("segments_hold_the_history")
@@ -32,57 +31,64 @@ def renumbers_what_it_reads() -> Cores:
     one."""
 
     class Renumbering(Following):
-        def __init__(self, start_watch: Any, *others: Any, **named: Any) -> None:
+        def __init__(self, start_watch: Any, *args: Any, **kwargs: Any) -> None:
             def start(
-                command: ReadChanges, after: int, take: Callable[..., None], ttls: Any
+                command: ReadChanges, after: int, on_revisions: Callable[..., None], ttls: Any
             ) -> Any:
                 def renumbered(revisions: Sequence[Revision]) -> None:
-                    take([one._replace(number=one.number + 1) for one in revisions])
+                    on_revisions(
+                        [revision._replace(number=revision.number + 1) for revision in revisions]
+                    )
 
-                early = after > 1
-                return start_watch(command, after - early, renumbered if early else take, ttls)
+                starts_early = after > 1
+                return start_watch(
+                    command,
+                    after - starts_early,
+                    renumbered if starts_early else on_revisions,
+                    ttls,
+                )
 
-            super().__init__(start, *others, **named)
+            super().__init__(start, *args, **kwargs)
 
     return evolve(real_cores(), following=Renumbering)
 
 
-def _asking(change: Callable[[CheckBackup], CheckBackup]) -> Cores:
-    """The real cores, but what is looked for is not what was asked for."""
+def _with_changed_backup_check(change: Callable[[CheckBackup], CheckBackup]) -> Cores:
+    """Return controllers that apply `change` to each CheckBackup, and hide that in the result."""
 
-    def check(command: CheckBackup, *others: Any, **named: Any) -> BackupChecked | BackupDamaged:
-        return evolve(checked(change(command), *others, **named), source=command.source)
+    def check(command: CheckBackup, *args: Any, **kwargs: Any) -> BackupChecked | BackupDamaged:
+        return evolve(checked(change(command), *args, **kwargs), source=command.source)
 
     return evolve(real_cores(), checked=check)
 
 
-def _shifted(seconds: float) -> Cores:
+def _with_shifted_restore_time(seconds: float) -> Cores:
     def change(command: CheckBackup) -> CheckBackup:
         at = command.source.at
         if at is None or not at.time or at.revision:
             return command
         return evolve(command, source=evolve(command.source, at=Moment(time=at.time + seconds)))
 
-    return _asking(change)
+    return _with_changed_backup_check(change)
 
 
 @planted("moments_are_exact")
 def rounds_moments_up() -> Cores:
     """The restore time is rounded up by some seconds, so the unwanted write is restored too."""
-    return _shifted(A_LITTLE)
+    return _with_shifted_restore_time(A_LITTLE)
 
 
 @planted("moments_are_exact")
 def rounds_moments_down() -> Cores:
     """The restore time is rounded down by some seconds, although the log has the writes in
     between."""
-    return _shifted(-A_LITTLE)
+    return _with_shifted_restore_time(-A_LITTLE)
 
 
 @planted("restores_reach_the_end_of_the_log")
 def restores_the_snapshot_alone() -> Cores:
     """A lost cluster is restored from its newest backup, without the log."""
-    return _asking(lambda command: evolve(command, with_log=False))
+    return _with_changed_backup_check(lambda command: evolve(command, with_log=False))
 
 
 @planted("acknowledged_writes_are_kept")

@@ -1,4 +1,4 @@
-"""Planted bugs in what is done about a member whose data differs."""
+"""Planted bugs in detecting and replacing a corrupt member."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ def trusts_the_first_hash() -> Cores:
     """The first member's hash counts as the right one, so the majority is replaced when that member
     is the damaged one."""
 
-    def with_the_first(hashes: Mapping[str, DataHash], *_: object) -> Comparison:
+    def trust_first(hashes: Mapping[str, DataHash], *_: object) -> Comparison:
         return compare(hashes, majority=1)
 
-    return replacing(scheduler_with(), comparing, compare=with_the_first)
+    return replacing(scheduler_with(), comparing, compare=trust_first)
 
 
 @planted("damaged_members_leave")
@@ -46,8 +46,8 @@ def trusts_the_name_in_the_alarm() -> Cores:
     """The member that etcd's alarm names is marked as corrupt without a comparison."""
 
     def plan(context: Context) -> Context:
-        named = alarm._corrupt_alarms(context.model, context.now)
-        return alarm.plan_corrupt_alarm(alarm._mark_accused_members(context, named))
+        alarms = alarm._corrupt_alarms(context.model, context.now)
+        return alarm.plan_corrupt_alarm(alarm._mark_accused_members(context, alarms))
 
     return scheduler_with({"plan_corrupt_alarm": plan})
 
@@ -57,8 +57,11 @@ def disarms_at_once() -> Cores:
     """CORRUPT is disarmed as soon as a member is marked, while that member still votes."""
 
     def plan(context: Context) -> Context:
-        model, now = context.model, context.now
-        serving = [m for m in voters(model.record) if m.name in assess(model, now).agreeing]
+        model = context.model
+        now = context.now
+        serving = [
+            member for member in voters(model.record) if member.name in assess(model, now).agreeing
+        ]
         if serving and any(member.corrupt for member in model.record.members):
             for raised in alarm._corrupt_alarms(model, now)[:1]:
                 disarm = DisarmAlarm(
@@ -101,14 +104,16 @@ def backs_up_without_comparing() -> Cores:
 def forgets_the_marks_without_a_quorum() -> Cores:
     """The marks are dropped when quorum is lost, so the corrupt member can become the seed."""
 
-    def forget(step: Step[Model, Record]) -> Step[Model, Record]:
+    def clear_marks(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
-        if step.model.quorum_watch is None or not any(m.corrupt for m in record.members):
+        if step.model.quorum_watch is None or not any(member.corrupt for member in record.members):
             return step
-        record = evolve(record, members=tuple(evolve(m, corrupt=False) for m in record.members))
+        record = evolve(
+            record, members=tuple(evolve(member, corrupt=False) for member in record.members)
+        )
         return evolve(step, model=evolve(step.model, record=record), save=step.save and record)
 
-    return letting_out(forget)
+    return letting_out(clear_marks)
 
 
 @planted("damaged_data_is_kept")

@@ -1,4 +1,4 @@
-"""Planted bugs in the executor's core."""
+"""Planted bugs in the executor's controller."""
 
 from __future__ import annotations
 
@@ -43,15 +43,19 @@ def starts_a_second_etcd() -> Cores:
     """The executor starts a new etcd without stopping the unresponsive one."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_probe"](context)
-        etcd = done.model.etcd
-        unwell = etcd.not_serving_since is not None and context.now - etcd.not_serving_since > 2.0
-        if not unwell or etcd.process is not Process.ALIVE:
-            return done
-        spec = done.model.spec
+        result = ACTIONS["plan_probe"](context)
+        etcd = result.model.etcd
+        unresponsive = (
+            etcd.not_serving_since is not None and context.now - etcd.not_serving_since > 2.0
+        )
+        if not unresponsive or etcd.process is not Process.ALIVE:
+            return result
+        spec = result.model.spec
         assert spec is not None
-        again = StartEtcd(run=etcd.run, arguments=member_arguments(spec, done.model.data_directory))
-        return done.with_etcd(not_serving_since=None).emit(again)
+        second_start = StartEtcd(
+            run=etcd.run, arguments=member_arguments(spec, result.model.data_directory)
+        )
+        return result.with_etcd(not_serving_since=None).emit(second_start)
 
     return executor_with(actions={"plan_probe": plan})
 
@@ -61,20 +65,25 @@ def starts_again_without_its_data() -> Cores:
     """Every start of etcd gets an empty data directory, so the member forgets its votes and log."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_start"](context)
-        run = done.model.etcd.run
+        result = ACTIONS["plan_start"](context)
+        run = result.model.etcd.run
         commands = tuple(
-            evolve(c, arguments=tuple(_elsewhere(x, run) for x in c.arguments))
-            if isinstance(c, StartEtcd) and run > 1
-            else c
-            for c in done.commands
+            evolve(
+                command,
+                arguments=tuple(
+                    _with_new_data_directory(argument, run) for argument in command.arguments
+                ),
+            )
+            if isinstance(command, StartEtcd) and run > 1
+            else command
+            for command in result.commands
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
     return executor_with(actions={"plan_start": plan})
 
 
-def _elsewhere(argument: str, run: int) -> str:
+def _with_new_data_directory(argument: str, run: int) -> str:
     return f"{argument}-{run}" if argument.startswith("--data-dir=") else argument
 
 
@@ -83,11 +92,12 @@ def begins_without_the_data_that_is_there() -> Cores:
     """A member's second task starts like its first: without data, under the same name."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_preparation"](context)
+        result = ACTIONS["plan_preparation"](context)
         commands = tuple(
-            evolve(c, own_data=None) if isinstance(c, Prepare) else c for c in done.commands
+            evolve(command, own_data=None) if isinstance(command, Prepare) else command
+            for command in result.commands
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
     return executor_with(actions={"plan_preparation": plan})
 
@@ -104,31 +114,33 @@ def never_restarts() -> Cores:
 def drops_updates_without_an_agent() -> Cores:
     """The executor drops status updates while its agent is down, as pymesos does."""
 
-    def note(context: Context) -> Context:
-        done = ACTIONS["handle_disconnected"](context)
-        return done.update(updates=())
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_disconnected"](context)
+        return result.update(updates=())
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_status_update"](context)
-        return done if done.model.link.subscribed else done.update(updates=())
+        result = ACTIONS["plan_status_update"](context)
+        return result if result.model.link.subscribed else result.update(updates=())
 
-    return executor_with(actions={"handle_disconnected": note, "plan_status_update": plan})
+    return executor_with(actions={"handle_disconnected": handle, "plan_status_update": plan})
 
 
 @planted("updates_reach_their_agents", "it_ends_well")
 def a_failed_update_is_not_repeated() -> Cores:
     """A status update is sent only once, and a failure is only logged."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_command_result"](context)
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_command_result"](context)
         event = context.event
         command = getattr(event, "command", None)
         if not isinstance(command, SendUpdate) or isinstance(event, CommandDone):
-            return done
-        kept = tuple(u for u in done.model.updates if u.uuid != command.update.uuid)
-        return done.update(updates=kept)
+            return result
+        kept = tuple(
+            update for update in result.model.updates if update.uuid != command.update.uuid
+        )
+        return result.update(updates=kept)
 
-    return executor_with(actions={"handle_command_result": take})
+    return executor_with(actions={"handle_command_result": handle})
 
 
 @planted("it_does_not_spin", "it_ends_well", "no_stray_survives")
@@ -142,12 +154,12 @@ def stays_after_a_kill() -> Cores:
 def takes_orders_of_an_old_epoch() -> Cores:
     """The executor accepts a command without comparing its epoch with the highest one seen."""
 
-    def take(context: Context) -> Context:
-        seen = context.model.record.epoch
-        done = ACTIONS["handle_message"](context.with_record(epoch=0))
-        return done if done.model.record.epoch else done.with_record(epoch=seen)
+    def handle(context: Context) -> Context:
+        highest_epoch = context.model.record.epoch
+        result = ACTIONS["handle_message"](context.with_record(epoch=0))
+        return result if result.model.record.epoch else result.with_record(epoch=highest_epoch)
 
-    return executor_with(actions={"handle_message": take})
+    return executor_with(actions={"handle_message": handle})
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
@@ -163,17 +175,17 @@ def believes_a_peer_that_replays_its_log() -> Cores:
             context = context.ask(AskPeers(peer_urls=urls, member_id=model.member_id))
         return ACTIONS["plan_restart"](context)
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         unlisted = isinstance(event, CommandFailed) and isinstance(event.command, AskPeers)
         if not unlisted or context.model.phase != "restarting":
             return ACTIONS["handle_command_result"](context)
-        ending = StatusContent(
+        final_status = StatusContent(
             state="TASK_FAILED", message="the member was removed", data_is_gone=True
         )
-        return context.update(final_status=ending).enter("reporting")
+        return context.update(final_status=final_status).enter("reporting")
 
-    return executor_with(actions={"plan_restart": plan, "handle_command_result": take})
+    return executor_with(actions={"plan_restart": plan, "handle_command_result": handle})
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")

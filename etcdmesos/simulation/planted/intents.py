@@ -1,4 +1,4 @@
-"""Planted bugs in the order of things: saves, epochs, links, names."""
+"""Planted bugs that act too early, reuse names or epochs, or never make progress."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from etcdmesos.simulation.planted.registry import ClusterStep, letting_out, plan
 from etcdmesos.statemachine.definition import RECONCILE, Definition
 from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
 
-TOKEN = "etcd"  # noqa: S105 (etcd's word for the name of a cluster)
+TOKEN = "etcd"  # noqa: S105 (not a secret)
 
 
 @planted("launches_are_on_record")
@@ -26,11 +26,11 @@ def launches_before_the_save() -> Cores:
     """A task is launched one step before the record is saved.  The original etcd-mesos saved a
     member only when its task was running."""
 
-    def late(done: Step[Model, Record]) -> Step[Model, Record]:
-        launches = any(isinstance(command, Launch) for command in done.commands)
-        return evolve(done, save=None) if launches else done
+    def drop_save(result: Step[Model, Record]) -> Step[Model, Record]:
+        launches = any(isinstance(command, Launch) for command in result.commands)
+        return evolve(result, save=None) if launches else result
 
-    return letting_out(late)
+    return letting_out(drop_save)
 
 
 @planted("launches_are_on_record")
@@ -39,24 +39,32 @@ def gang_members_disagree() -> Cores:
     original etcd-mesos)."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_bootstrap"](context)
+        result = ACTIONS["plan_bootstrap"](context)
         commands = tuple(
-            evolve(c, tasks=tuple(evolve(t, data=_short(t.data, n)) for t in c.tasks))
-            if isinstance(c, Launch)
-            else c
-            for n, c in enumerate(done.commands)
+            evolve(
+                command,
+                tasks=tuple(
+                    evolve(task, data=_with_fewer_peers(task.data, number))
+                    for task in command.tasks
+                ),
+            )
+            if isinstance(command, Launch)
+            else command
+            for number, command in enumerate(result.commands)
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
 
-def _short(data: bytes, known: int) -> bytes:
-    """The member description as it looks to whoever knows only the first few members."""
+def _with_fewer_peers(data: bytes, peer_count: int) -> bytes:
+    """Return the member spec in `data`, with only `peer_count` peers in its initial cluster."""
     spec = MemberSpec.from_json(data)
-    entries = [x for x in spec.initial_cluster.split(",") if x.partition("=")[0] != spec.name]
-    own = f"{spec.name}={spec.peer_url}"
-    return evolve(spec, initial_cluster=",".join([*entries[:known], own])).to_json()
+    entries = [
+        entry for entry in spec.initial_cluster.split(",") if entry.partition("=")[0] != spec.name
+    ]
+    own_entry = f"{spec.name}={spec.peer_url}"
+    return evolve(spec, initial_cluster=",".join([*entries[:peer_count], own_entry])).to_json()
 
 
 @planted("launches_are_on_record", "the_deposed_are_not_obeyed")
@@ -64,25 +72,36 @@ def reuses_a_task_id() -> Cores:
     """The numbering of task IDs restarts with each bootstrap attempt."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_bootstrap"](context)
-        if not any(isinstance(c, Launch) for c in done.commands):
-            return done
-        members = done.model.record.members
-        ids = {m.tasks[0].id: f"etcd-{n}-1" for n, m in enumerate(members, 1)}
+        result = ACTIONS["plan_bootstrap"](context)
+        if not any(isinstance(command, Launch) for command in result.commands):
+            return result
+        members = result.model.record.members
+        reused_ids = {
+            member.tasks[0].id: f"etcd-{number}-1" for number, member in enumerate(members, 1)
+        }
         renamed = tuple(
-            evolve(m, tasks=tuple(evolve(t, id=ids[t.id], executor_id=ids[t.id]) for t in m.tasks))
-            for m in members
+            evolve(
+                member,
+                tasks=tuple(
+                    evolve(task, id=reused_ids[task.id], executor_id=reused_ids[task.id])
+                    for task in member.tasks
+                ),
+            )
+            for member in members
         )
         commands = tuple(
             evolve(
-                c,
-                tasks=tuple(evolve(t, id=ids[t.id], executor_id=ids[t.id]) for t in c.tasks),
+                command,
+                tasks=tuple(
+                    evolve(task, id=reused_ids[task.id], executor_id=reused_ids[task.id])
+                    for task in command.tasks
+                ),
             )
-            if isinstance(c, Launch)
-            else c
-            for c in done.commands
+            if isinstance(command, Launch)
+            else command
+            for command in result.commands
         )
-        return evolve(done.update_record(members=renamed), commands=commands)
+        return evolve(result.update_record(members=renamed), commands=commands)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
@@ -92,9 +111,9 @@ def reuses_a_member_number() -> Cores:
     """The member numbers of an abandoned bootstrap are used again."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_bootstrap"](context)
-        forgotten = context.model.record.members and not done.model.record.members
-        return done.update_record(next_member=1) if forgotten else done
+        result = ACTIONS["plan_bootstrap"](context)
+        abandoned = context.model.record.members and not result.model.record.members
+        return result.update_record(next_member=1) if abandoned else result
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
@@ -104,20 +123,22 @@ def one_token_for_all_generations() -> Cores:
     """The token depends only on the cluster's name, so old members can join a new attempt."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_bootstrap"](context)
+        result = ACTIONS["plan_bootstrap"](context)
         commands = tuple(
             evolve(
-                c,
+                command,
                 tasks=tuple(
-                    evolve(t, data=evolve(MemberSpec.from_json(t.data), token=TOKEN).to_json())
-                    for t in c.tasks
+                    evolve(
+                        task, data=evolve(MemberSpec.from_json(task.data), token=TOKEN).to_json()
+                    )
+                    for task in command.tasks
                 ),
             )
-            if isinstance(c, Launch)
-            else c
-            for c in done.commands
+            if isinstance(command, Launch)
+            else command
+            for command in result.commands
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
@@ -126,27 +147,28 @@ def one_token_for_all_generations() -> Cores:
 def epoch_is_not_raised() -> Cores:
     """A new scheduler keeps the previous scheduler's epoch."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_record_loaded"](context)
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_record_loaded"](context)
         loaded = context.event.record if isinstance(context.event, e.RecordLoaded) else None
-        if loaded is None or done.model.record.epoch == loaded.epoch:
-            return done
-        return done.update_record(epoch=loaded.epoch, sequence=loaded.sequence + 1)
+        if loaded is None or result.model.record.epoch == loaded.epoch:
+            return result
+        return result.update_record(epoch=loaded.epoch, sequence=loaded.sequence + 1)
 
-    return scheduler_with(actions={"handle_record_loaded": take})
+    return scheduler_with(actions={"handle_record_loaded": handle})
 
 
 @planted("subscribes_after_takeover")
 def subscribes_before_the_takeover() -> Cores:
     """Mesos and the record store are contacted at the same time."""
 
-    def keep(context: Context) -> Context:
-        mesos, leads = context.model.mesos, context.model.leadership.held
-        if leads and not (context.model.store.loaded or mesos.subscribed):
+    def plan(context: Context) -> Context:
+        mesos = context.model.mesos
+        is_leader = context.model.leadership.held
+        if is_leader and not (context.model.store.loaded or mesos.subscribed):
             context = context.ask(Subscribe(framework_id=context.model.record.framework_id))
         return ACTIONS["plan_connections"](context)
 
-    return scheduler_with(actions={"plan_connections": keep})
+    return scheduler_with(actions={"plan_connections": plan})
 
 
 @planted("nothing_changes_without_links", "only_the_leader_acts", "kills_are_on_record")
@@ -155,13 +177,13 @@ def acts_while_recovering() -> Cores:
     state."""
 
     def chart(definition: Definition) -> Definition:
-        rows = tuple(
-            evolve(row, before=(*row.before, "plan_membership", "plan_kills"))
-            if row.trigger == RECONCILE and row.source == ("recovering",)
-            else row
-            for row in definition.transitions
+        transitions = tuple(
+            evolve(transition, before=(*transition.before, "plan_membership", "plan_kills"))
+            if transition.trigger == RECONCILE and transition.source == ("recovering",)
+            else transition
+            for transition in definition.transitions
         )
-        return evolve(definition, transitions=rows)
+        return evolve(definition, transitions=transitions)
 
     return scheduler_with(chart=chart)
 
@@ -170,26 +192,26 @@ def acts_while_recovering() -> Cores:
 def skips_the_reconciliation() -> Cores:
     """The scheduler acts as soon as it has subscribed, without reconciling its tasks."""
 
-    def recovered(context: Context) -> bool:
+    def is_ready(context: Context) -> bool:
         model = context.model
-        quiet = evolve(model.mesos, unreconciled_tasks=frozenset())
-        return CONDITIONS["ready_and_reconciled"](context.update(mesos=quiet))
+        reconciled = evolve(model.mesos, unreconciled_tasks=frozenset())
+        return CONDITIONS["ready_and_reconciled"](context.update(mesos=reconciled))
 
-    return scheduler_with(conditions={"ready_and_reconciled": recovered})
+    return scheduler_with(conditions={"ready_and_reconciled": is_ready})
 
 
 @planted("nothing_changes_without_links")
 def does_not_look_around() -> Cores:
     """The scheduler does not wait for the master's state."""
 
-    def recovered(context: Context) -> bool:
+    def is_ready(context: Context) -> bool:
         mesos = context.model.mesos
         return context.model.store.loaded and mesos.subscribed and not mesos.unreconciled_tasks
 
-    def keep(context: Context) -> Context:
+    def plan(context: Context) -> Context:
         mesos = context.model.mesos
         if mesos.subscribed and mesos.master_state is None:
-            ours = ListedFramework(
+            own_framework = ListedFramework(
                 id=context.model.record.framework_id,
                 name="",
                 active=True,
@@ -200,13 +222,13 @@ def does_not_look_around() -> Cores:
                 registered_agents=frozenset(),
                 outstanding_agents=0,
                 unreachable_agents=0,
-                frameworks=(ours,),
+                frameworks=(own_framework,),
             )
             context = context.update(mesos=evolve(mesos, master_state=state))
         return ACTIONS["plan_connections"](context)
 
     return scheduler_with(
-        conditions={"ready_and_reconciled": recovered}, actions={"plan_connections": keep}
+        conditions={"ready_and_reconciled": is_ready}, actions={"plan_connections": plan}
     )
 
 
@@ -215,17 +237,17 @@ def kills_members_as_strays() -> Cores:
     """A member that is not a voter yet is killed as a stray task.  The original etcd-mesos did this
     to members with an empty name."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_task_updated"](context)
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_task_updated"](context)
         event = context.event
         assert isinstance(event, e.TaskUpdated)
-        member = done.model.record.member_of_task(event.status.task_id)
+        member = result.model.record.member_of_task(event.status.task_id)
         if member is None or member.id or event.status.dead:
-            return done
+            return result
         kill = Kill(task_id=event.status.task_id, agent_id=event.status.agent_id)
-        return done.emit(kill) if done.model.phase != "recovering" else done
+        return result.emit(kill) if result.model.phase != "recovering" else result
 
-    return scheduler_with(actions={"handle_task_updated": take})
+    return scheduler_with(actions={"handle_task_updated": handle})
 
 
 @planted(
@@ -238,42 +260,42 @@ def kills_members_as_strays() -> Cores:
 def ignores_a_failed_save() -> Cores:
     """A failed save is only logged, as in the original etcd-mesos."""
 
-    def note(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         return context.update(store=StoreLink(loaded=True))
 
-    return scheduler_with(actions={"handle_save_failed": note})
+    return scheduler_with(actions={"handle_save_failed": handle})
 
 
 @planted("nothing_changes_without_links")
 def writes_before_it_has_read() -> Cores:
     """Every scheduler writes a record before it reads one, as if it were the first."""
 
-    def hasty(done: Step[Model, Record]) -> Step[Model, Record]:
-        asked = any(isinstance(command, LoadRecord) for command in done.commands)
-        return evolve(done, save=done.model.record) if asked else done
+    def save_early(result: Step[Model, Record]) -> Step[Model, Record]:
+        loads = any(isinstance(command, LoadRecord) for command in result.commands)
+        return evolve(result, save=result.model.record) if loads else result
 
-    return letting_out(hasty)
+    return letting_out(save_early)
 
 
 @planted("nothing_is_asked_at_the_end")
 def ends_before_it_is_done() -> Cores:
     """The scheduler exits as soon as it has requested the deletion of the record."""
 
-    def gone(done: Step[Model, Record]) -> Step[Model, Record]:
-        over = any(isinstance(command, DeleteRecord) for command in done.commands)
-        return evolve(done, commands=(*done.commands, Exit(status=0))) if over else done
+    def exit_early(result: Step[Model, Record]) -> Step[Model, Record]:
+        deletes = any(isinstance(command, DeleteRecord) for command in result.commands)
+        return evolve(result, commands=(*result.commands, Exit(status=0))) if deletes else result
 
-    return letting_out(gone)
+    return letting_out(exit_early)
 
 
-# Planted bugs that make it wait for ever, or not at all: hidden livelocks.
+# Planted bugs that make the scheduler wait forever, or spin.
 
 
 @planted("it_ends_well", "healthy_is_seen")
 def never_asks_to_be_woken() -> Cores:
     """The scheduler never sets a timer."""
 
-    return letting_out(lambda done: evolve(done, wake_at=None))
+    return letting_out(lambda result: evolve(result, wake_at=None))
 
 
 @planted("it_does_not_spin")
@@ -281,11 +303,11 @@ def wants_to_be_woken_at_once() -> Cores:
     """The scheduler sets a timer in the past, which causes a busy loop."""
 
     def around(step: ClusterStep) -> ClusterStep:
-        def restless(model: Model, event: Event, now: float) -> Step[Model, Record]:
-            done = step(model, event, now)
-            return evolve(done, wake_at=now) if done.model.phase == "degraded" else done
+        def spinning_step(model: Model, event: Event, now: float) -> Step[Model, Record]:
+            result = step(model, event, now)
+            return evolve(result, wake_at=now) if result.model.phase == "degraded" else result
 
-        return restless
+        return spinning_step
 
     return scheduler_with(around=around)
 
@@ -294,35 +316,35 @@ def wants_to_be_woken_at_once() -> Cores:
 def never_subscribes_again() -> Cores:
     """The scheduler never subscribes again after it loses its subscription."""
 
-    def note(context: Context) -> Context:
-        done = ACTIONS["handle_disconnected"](context)
-        return done.update(mesos=evolve(done.model.mesos, subscribe_at=math.inf))
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_disconnected"](context)
+        return result.update(mesos=evolve(result.model.mesos, subscribe_at=math.inf))
 
-    return scheduler_with(actions={"handle_disconnected": note})
+    return scheduler_with(actions={"handle_disconnected": handle})
 
 
 @planted("it_ends_well", "no_stray_survives")
 def never_loads_again() -> Cores:
     """The scheduler does not retry a failed read of the record."""
 
-    def note(context: Context) -> Context:
-        done = ACTIONS["handle_record_unavailable"](context)
-        return done.update(store=evolve(done.model.store, next_load_at=math.inf))
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_record_unavailable"](context)
+        return result.update(store=evolve(result.model.store, next_load_at=math.inf))
 
-    return scheduler_with(actions={"handle_record_unavailable": note})
+    return scheduler_with(actions={"handle_record_unavailable": handle})
 
 
 @planted("it_ends_well")
 def reconciles_once() -> Cores:
     """The scheduler does not retry a reconciliation, although Mesos answers at most once."""
 
-    def keep(context: Context) -> Context:
+    def plan(context: Context) -> Context:
         mesos = context.model.mesos
         if mesos.subscribed and mesos.reconcile_wait > context.model.settings.reconcile_first:
             context = context.update(mesos=evolve(mesos, reconcile_at=math.inf))
         return ACTIONS["plan_connections"](context)
 
-    return scheduler_with(actions={"plan_connections": keep})
+    return scheduler_with(actions={"plan_connections": plan})
 
 
 @planted("it_ends_well")
@@ -344,8 +366,8 @@ def waits_for_the_unreachable() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        leaving = [m for m in model.record.members if m.step.value == "removing"]
-        if leaving and not all(model.has_exited(m) for m in leaving):
+        leaving = [member for member in model.record.members if member.step.value == "removing"]
+        if leaving and not all(model.has_exited(member) for member in leaving):
             return context
         return ACTIONS["plan_bootstrap"](context)
 

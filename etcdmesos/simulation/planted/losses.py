@@ -26,23 +26,25 @@ from etcdmesos.simulation.planted.registry import (
 )
 from etcdmesos.statemachine.step import Step
 
-KEPT, MAJORITY = "acknowledged_writes_are_kept", "intact_majorities_are_kept"
+KEPT = "acknowledged_writes_are_kept"
+MAJORITY = "intact_majorities_are_kept"
 NEVER = 1e9
-"""Seconds."""
 
 
 @planted(KEPT)
 def trusts_an_old_record() -> Cores:
     """Every task that is not in the record counts as a stray, even if it is newer than the record.
     After ZooKeeper is restored from a backup, serving members are killed."""
-    real = rule_for(acts.StopTask)
+    real_rule = rule_for(acts.StopTask)
 
-    def stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
+    def may_stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
         return (
-            Granted() if model.record.member_of_task(act.task_id) is None else real(model, act, now)
+            Granted()
+            if model.record.member_of_task(act.task_id) is None
+            else real_rule(model, act, now)
         )
 
-    return replacing(gate_with({acts.StopTask: stop}), stale_record, is_newer=lambda *_: False)
+    return replacing(gate_with({acts.StopTask: may_stop}), stale_record, is_newer=lambda *_: False)
 
 
 @planted(KEPT)
@@ -62,9 +64,13 @@ def forgets_where_the_data_is() -> Cores:
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
-        if record.generation <= SKIPPED_GENERATIONS or not any(m.sandbox for m in record.members):
+        if record.generation <= SKIPPED_GENERATIONS or not any(
+            member.sandbox for member in record.members
+        ):
             return step
-        record = evolve(record, members=tuple(evolve(m, sandbox="") for m in record.members))
+        record = evolve(
+            record, members=tuple(evolve(member, sandbox="") for member in record.members)
+        )
         return evolve(step, model=evolve(step.model, record=record), save=step.save and record)
 
     return letting_out(forget)
@@ -80,14 +86,14 @@ def overlooks_a_newer_backup() -> Cores:
 def cuts_the_log_at_the_commit_index() -> Cores:
     """A seed gets only the entries that its member has stored as committed."""
 
-    def cut(context: ExecutorContext) -> ExecutorContext:
+    def truncate_log(context: ExecutorContext) -> ExecutorContext:
         end = handle_log_read(context).model.reseed.log_end
         assert end is not None
         return handle_log_read(context).with_reseed(
             log_end=evolve(end, last_index=end.commit_index)
         )
 
-    return executor_with({"handle_log_read": cut})
+    return executor_with({"handle_log_read": truncate_log})
 
 
 @planted(KEPT)
@@ -106,13 +112,13 @@ def reseeds_members_that_hang() -> Cores:
 @planted(KEPT)
 def a_reseed_request_accepts_every_loss() -> Cores:
     """When the operator asks for a reseed, a newer backup is ignored."""
-    real = rule_for(acts.ChooseSeed)
+    real_rule = rule_for(acts.ChooseSeed)
 
-    def choose(model: Model, act: acts.ChooseSeed, now: float) -> Verdict:
-        asked = model.record.reseed is not None and model.record.reseed.by_operator
-        return Granted() if asked else real(model, act, now)
+    def may_choose(model: Model, act: acts.ChooseSeed, now: float) -> Verdict:
+        by_operator = model.record.reseed is not None and model.record.reseed.by_operator
+        return Granted() if by_operator else real_rule(model, act, now)
 
-    return gate_with({acts.ChooseSeed: choose})
+    return gate_with({acts.ChooseSeed: may_choose})
 
 
 @planted(KEPT)
@@ -130,25 +136,25 @@ def takes_the_undo_before_the_stop() -> Cores:
 def lost_writes_expire() -> Cores:
     """A former member is released a day after its return, even if no backup has its writes."""
 
-    def drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
-        over = act.leftover.returned and model.unix_time(now) >= act.leftover.until
-        return Granted() if over else leftovers.may_drop(model, act, now)
+    def may_drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
+        expired = act.leftover.returned and model.unix_time(now) >= act.leftover.until
+        return Granted() if expired else leftovers.may_drop(model, act, now)
 
-    return gate_with({acts.DropLeftover: drop})
+    return gate_with({acts.DropLeftover: may_drop})
 
 
 @planted("it_ends_well")
 def keeps_empty_volumes() -> Cores:
     """No volume is destroyed until a quorum serves, not even an empty one whose space the restore
     needs."""
-    real = rule_for(acts.DestroyVolume)
+    real_rule = rule_for(acts.DestroyVolume)
 
-    def destroy(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
+    def may_destroy(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
         if model.record.restore is not None:
             return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=act.volume.member))
-        return real(model, act, now)
+        return real_rule(model, act, now)
 
-    return gate_with({acts.DestroyVolume: destroy})
+    return gate_with({acts.DestroyVolume: may_destroy})
 
 
 @planted("awaited_clusters_are_not_replaced")

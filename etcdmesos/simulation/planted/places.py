@@ -1,4 +1,4 @@
-"""Planted bugs about offers and places."""
+"""Planted bugs in offers, placement, maintenance and rollouts."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def two_on_one_agent() -> Cores:
 
     def plan(context: Context) -> Context:
         settings = context.model.settings
-        anywhere = evolve(settings, single_instance_per_agent=False)
-        return ACTIONS["plan_bootstrap"](context.update(settings=anywhere)).update(
+        unconstrained = evolve(settings, single_instance_per_agent=False)
+        return ACTIONS["plan_bootstrap"](context.update(settings=unconstrained)).update(
             settings=settings
         )
 
@@ -42,21 +42,21 @@ def pending_members_do_not_count() -> Cores:
     the original etcd-mesos)."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_bootstrap"](context)
-        launches = [c for c in done.commands if isinstance(c, Launch)]
+        result = ACTIONS["plan_bootstrap"](context)
+        launches = [command for command in result.commands if isinstance(command, Launch)]
         if not launches:
-            return done
-        first = done.model.record.members[0]
+            return result
+        first = result.model.record.members[0]
         members = tuple(
             evolve(
-                m,
+                member,
                 agent_id=first.agent_id,
                 host=first.host,
-                tasks=tuple(evolve(t, agent_id=first.agent_id) for t in m.tasks),
+                tasks=tuple(evolve(task, agent_id=first.agent_id) for task in member.tasks),
             )
-            for m in done.model.record.members
+            for member in result.model.record.members
         )
-        return done.update_record(members=members)
+        return result.update_record(members=members)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
@@ -76,20 +76,22 @@ def one_member_too_many() -> Cores:
 @planted("offers_stand_when_used")
 def ignores_a_rescinded_offer() -> Cores:
     """A rescinded offer stays in the cache."""
-    return scheduler_with(actions={"drop_offer": _nothing})
+    return scheduler_with(actions={"drop_offer": _ignore})
 
 
 @planted("offers_stand_when_used")
 def keeps_offers_of_an_old_subscription() -> Cores:
     """Offers survive the loss of the subscription."""
 
-    def note(context: Context) -> Context:
+    def handle_disconnected(context: Context) -> Context:
         return ACTIONS["handle_disconnected"](context).update(offers=context.model.offers)
 
-    def take(context: Context) -> Context:
+    def handle_subscribed(context: Context) -> Context:
         return ACTIONS["handle_subscribed"](context).update(offers=context.model.offers)
 
-    return scheduler_with(actions={"handle_disconnected": note, "handle_subscribed": take})
+    return scheduler_with(
+        actions={"handle_disconnected": handle_disconnected, "handle_subscribed": handle_subscribed}
+    )
 
 
 @planted("it_ends_well")
@@ -97,8 +99,13 @@ def never_revives() -> Cores:
     """Offers are suppressed after the initial launch, and never revived."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_offers"](context)
-        return evolve(done, commands=tuple(c for c in done.commands if not isinstance(c, Revive)))
+        result = ACTIONS["plan_offers"](context)
+        return evolve(
+            result,
+            commands=tuple(
+                command for command in result.commands if not isinstance(command, Revive)
+            ),
+        )
 
     return scheduler_with(actions={"plan_offers": plan})
 
@@ -109,13 +116,13 @@ def refuses_offers_for_ever() -> Cores:
     needed."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_offers"](context)
+        result = ACTIONS["plan_offers"](context)
         commands = tuple(
-            evolve(c, refuse_seconds=604800.0) if isinstance(c, Decline) else c
-            for c in done.commands
-            if not isinstance(c, Revive)
+            evolve(command, refuse_seconds=604800.0) if isinstance(command, Decline) else command
+            for command in result.commands
+            if not isinstance(command, Revive)
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
     return scheduler_with(actions={"plan_offers": plan})
 
@@ -126,8 +133,8 @@ def constraints_are_for_gangs() -> Cores:
 
     def plan(context: Context) -> Context:
         settings = context.model.settings
-        anywhere = evolve(settings, constraints=())
-        return ACTIONS["plan_membership"](context.update(settings=anywhere)).update(
+        unconstrained = evolve(settings, constraints=())
+        return ACTIONS["plan_membership"](context.update(settings=unconstrained)).update(
             settings=settings
         )
 
@@ -139,19 +146,20 @@ def zone_of_the_wrong_offer() -> Cores:
     """An agent's details are recorded from the first available offer instead of its own."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_bootstrap"](context)
-        if not any(isinstance(command, Launch) for command in done.commands):
-            return done
+        result = ACTIONS["plan_bootstrap"](context)
+        if not any(isinstance(command, Launch) for command in result.commands):
+            return result
         first = min(context.model.offers.values(), key=lambda held: held.offer.id).offer
         members = tuple(
-            evolve(m, region=first.region, zone=first.zone) for m in done.model.record.members
+            evolve(member, region=first.region, zone=first.zone)
+            for member in result.model.record.members
         )
-        return done.update_record(members=members)
+        return result.update_record(members=members)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
 
 
-def _nothing(context: Context) -> Context:
+def _ignore(context: Context) -> Context:
     return context
 
 
@@ -180,15 +188,16 @@ def leaves_only_when_asked() -> Cores:
     agent, so the member goes down with its machine."""
 
     def plan(context: Context) -> Context:
-        view, told = context.model.maintenance, evolve(context.model.maintenance, schedule=())
-        context = ACTIONS["plan_maintenance"](context.update(maintenance=told))
-        after = evolve(context.model.maintenance, schedule=view.schedule)
-        return context.update(maintenance=after)
+        view = context.model.maintenance
+        without_schedule = evolve(context.model.maintenance, schedule=())
+        context = ACTIONS["plan_maintenance"](context.update(maintenance=without_schedule))
+        with_schedule = evolve(context.model.maintenance, schedule=view.schedule)
+        return context.update(maintenance=with_schedule)
 
     return scheduler_with(actions={"plan_maintenance": plan})
 
 
-# Planted bugs in what operators order for members that are well, and for their machines.
+# Planted bugs in planned work on healthy members: replacements, restarts, drains and rollouts.
 
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
@@ -199,9 +208,9 @@ def removes_before_another_one_serves() -> Cores:
         record = context.model.record
         if not any(member.leaving for member in record.members):
             return ACTIONS["plan_membership"](context)
-        fewer = evolve(record, target_size=record.target_size - 1)
-        done = ACTIONS["plan_membership"](context.update(record=fewer))
-        return done.update_record(target_size=record.target_size)
+        shrunk = evolve(record, target_size=record.target_size - 1)
+        result = ACTIONS["plan_membership"](context.update(record=shrunk))
+        return result.update_record(target_size=record.target_size)
 
     return planned_by(plan)
 
@@ -217,9 +226,9 @@ def restarts_whoever_is_to() -> Cores:
                 context.model.has_exited(member) or context.model.is_being_killed(member)
             ):
                 task = member.tasks[-1]
-                asked = PendingKill(agent_id=task.agent_id, executor_id=task.executor_id)
+                kill = PendingKill(agent_id=task.agent_id, executor_id=task.executor_id)
                 context = context.update(
-                    pending_kills={**context.model.pending_kills, task.id: asked}
+                    pending_kills={**context.model.pending_kills, task.id: kill}
                 )
         return context
 
@@ -236,43 +245,47 @@ def ends_when_its_agent_is_drained() -> Cores:
 def does_not_hear_of_a_drain() -> Cores:
     """The scheduler ignores the drain notice in an executor's status update."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_task_updated"](context)
-        for member in done.model.record.members:
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_task_updated"](context)
+        for member in result.model.record.members:
             if member.leaving == BY_DRAIN:
-                done = done.update_member(evolve(member, leaving=""))
-        return done
+                result = result.update_member(evolve(member, leaving=""))
+        return result
 
-    return scheduler_with(actions={"handle_task_updated": take})
+    return scheduler_with(actions={"handle_task_updated": handle})
 
 
 @planted("the_way_back_leads_back")
 def launches_by_the_flags_on_the_way_back() -> Cores:
     """Members that exit while a rollout is being undone restart with the settings from the
     flags."""
-    return _by_the_flags(lambda rollout: not rollout.stopped)
+    return _launch_with_flag_settings(lambda rollout: not rollout.stopped)
 
 
 @planted("the_way_back_leads_back")
 def gives_the_next_one_what_was_given_up() -> Cores:
     """Members that exit after a rollout was undone restart with that rollout's settings."""
-    return _by_the_flags(lambda rollout: bool(rollout.stopped))
+    return _launch_with_flag_settings(lambda rollout: bool(rollout.stopped))
 
 
-def _by_the_flags(when: Callable[[Rollout], bool]) -> Cores:
-    def launching(name: str) -> Action:
+def _launch_with_flag_settings(when: Callable[[Rollout], bool]) -> Cores:
+    """Return controllers that launch with the flags' settings during a rollout that matches
+    `when`."""
+
+    def wrap_action(name: str) -> Action:
         def plan(context: Context) -> Context:
-            former, flags = context.model.settings, context.model.flag_settings
+            real_settings = context.model.settings
+            flags = context.model.flag_settings
             rollout = context.model.record.rollout
             if flags is None or rollout is None or not when(rollout):
                 return ACTIONS[name](context)
-            done = ACTIONS[name](context.update(settings=flags))
-            return done.update(settings=former)
+            result = ACTIONS[name](context.update(settings=flags))
+            return result.update(settings=real_settings)
 
         return plan
 
     return scheduler_with(
-        actions={name: launching(name) for name in ("plan_restarts", "plan_membership")}
+        actions={name: wrap_action(name) for name in ("plan_restarts", "plan_membership")}
     )
 
 
@@ -280,11 +293,11 @@ def _by_the_flags(when: Callable[[Rollout], bool]) -> Cores:
 def takes_an_undone_rollout_for_a_stopped_one() -> Cores:
     """Undoing a rollout only stops it, so the changed members keep the new settings."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_rollout"](context)
-        rollout = done.model.record.rollout
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_rollout"](context)
+        rollout = result.model.record.rollout
         if rollout is None or not rollout.undone or rollout.stopped:
-            return done
-        return done.update_record(rollout=evolve(rollout, stopped=UNDONE))
+            return result
+        return result.update_record(rollout=evolve(rollout, stopped=UNDONE))
 
-    return scheduler_with(actions={"handle_rollout": take})
+    return scheduler_with(actions={"handle_rollout": handle})

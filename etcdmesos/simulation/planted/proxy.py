@@ -13,7 +13,7 @@ from etcdmesos.simulation.planted.registry import planted
 
 @planted("a_proxy_serves_only_its_cluster")
 def checks_only_the_cluster_name() -> Cores:
-    """The proxy believes another framework's scheduler that has taken its own one's address."""
+    """The proxy trusts another framework's scheduler that has taken its scheduler's address."""
 
     class Buggy(Finder):
         def _check_framework(self, *_: Any, **__: Any) -> None:
@@ -38,8 +38,8 @@ def follows_only_the_scheduler() -> Cores:
     """A proxy that cannot reach the admin port waits for its first cluster forever."""
 
     class Buggy(Finder):
-        def _infer_current_cluster(self, *arguments: Any, **named: Any) -> None:
+        def _infer_current_cluster(self, *args: Any, **kwargs: Any) -> None:
             if self._found is None:
-                super()._infer_current_cluster(*arguments, **named)
+                super()._infer_current_cluster(*args, **kwargs)
 
     return evolve(real_cores(), finder=Buggy)

@@ -1,4 +1,4 @@
-"""Planted bugs in what is made of what was heard: of tasks, of health, of updates."""
+"""Planted bugs that misinterpret task states, status updates or health probes."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ from etcdmesos.statemachine.step import Step as CoreStep
 WITHOUT_A_WORD = CallFailure.NO_CONNECTION.value
 
 
-def _reading(*states: TaskState) -> Callable[[ClusterStep], ClusterStep]:
-    """A step that takes these states for a proof of death."""
+def _treat_as_failed(*states: TaskState) -> Callable[[ClusterStep], ClusterStep]:
+    """Return a wrapper for the step function that turns these task states into TASK_FAILED."""
 
     def around(step: ClusterStep) -> ClusterStep:
-        def read(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
+        def misread(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             if isinstance(event, e.TaskUpdated) and event.status.state in states:
                 event = evolve(event, status=evolve(event.status, state=TaskState.FAILED))
             return step(model, event, now)
 
-        return read
+        return misread
 
     return around
 
@@ -46,7 +46,7 @@ def _reading(*states: TaskState) -> Callable[[ClusterStep], ClusterStep]:
 )
 def unreachable_is_dead() -> Cores:
     """TASK_UNREACHABLE is treated as a terminal state, a costly mistake in Mesos frameworks."""
-    return scheduler_with(around=_reading(TaskState.UNREACHABLE))
+    return scheduler_with(around=_treat_as_failed(TaskState.UNREACHABLE))
 
 
 @planted(
@@ -56,7 +56,7 @@ def unreachable_is_dead() -> Cores:
 )
 def unknown_is_dead() -> Cores:
     """TASK_UNKNOWN from a reconciliation is treated as a terminal state."""
-    return scheduler_with(around=_reading(TaskState.UNKNOWN))
+    return scheduler_with(around=_treat_as_failed(TaskState.UNKNOWN))
 
 
 @planted("reseeds_only_when_quorum_is_gone", "serving_is_seen", "the_headline_is_true")
@@ -64,18 +64,18 @@ def a_refusal_is_silence() -> Cores:
     """The scheduler and the executors treat a rejected status request as no response.  They
     repeatedly take down a cluster that has authentication enabled."""
 
-    def without_words(event: Event) -> Event:
+    def denial_as_silence(event: Event) -> Event:
         if isinstance(event, e.CommandFailed) and is_access_denied(event.reason):
             return evolve(event, reason="no answer")
         return event
 
     def around(step: ClusterStep) -> ClusterStep:
-        return lambda model, event, now: step(model, without_words(event), now)
+        return lambda model, event, now: step(model, denial_as_silence(event), now)
 
     cores = scheduler_with(around=around)
     step = cores.executor_step
     return evolve(
-        cores, executor_step=lambda model, event, now: step(model, without_words(event), now)
+        cores, executor_step=lambda model, event, now: step(model, denial_as_silence(event), now)
     )
 
 
@@ -83,31 +83,34 @@ def a_refusal_is_silence() -> Cores:
 def acknowledges_before_taking_in() -> Cores:
     """A recovering scheduler acknowledges updates before it processes them."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.TaskUpdated)
         if context.model.phase == "recovering" and event.status.uuid:
             return context.emit(Acknowledge(status=event.status))
         return ACTIONS["handle_task_updated"](context)
 
-    return scheduler_with(actions={"handle_task_updated": take})
+    return scheduler_with(actions={"handle_task_updated": handle})
 
 
 @planted("acknowledges_what_it_took_in")
 def never_acknowledges_an_end() -> Cores:
     """The scheduler never acknowledges a terminal status update."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.TaskUpdated)
-        done = ACTIONS["handle_task_updated"](context)
+        result = ACTIONS["handle_task_updated"](context)
         if not event.status.dead:
-            return done
+            return result
         return evolve(
-            done, commands=tuple(c for c in done.commands if not isinstance(c, Acknowledge))
+            result,
+            commands=tuple(
+                command for command in result.commands if not isinstance(command, Acknowledge)
+            ),
         )
 
-    return scheduler_with(actions={"handle_task_updated": take})
+    return scheduler_with(actions={"handle_task_updated": handle})
 
 
 @planted("strays_are_ended", "no_stray_survives")
@@ -117,10 +120,10 @@ def never_kills_strays() -> Cores:
 
     def plan(context: Context) -> Context:
         tasks = context.model.tasks
-        done = ACTIONS["plan_kills"](
+        result = ACTIONS["plan_kills"](
             context.update(tasks=without(tasks, *context.model.stray_tasks()))
         )
-        return done.update(tasks=tasks)
+        return result.update(tasks=tasks)
 
     return scheduler_with(actions={"plan_kills": plan})
 
@@ -136,8 +139,11 @@ def asks_once_to_end() -> Cores:
     """The scheduler sends one KILL, and no SHUTDOWN if the KILL is lost or ignored."""
 
     def plan(context: Context) -> Context:
-        asked = {i: evolve(kill, retry_at=1e12) for i, kill in context.model.pending_kills.items()}
-        return ACTIONS["plan_kills"](context.update(pending_kills=asked))
+        never_retried = {
+            task_id: evolve(kill, retry_at=1e12)
+            for task_id, kill in context.model.pending_kills.items()
+        }
+        return ACTIONS["plan_kills"](context.update(pending_kills=never_retried))
 
     return scheduler_with(actions={"plan_kills": plan})
 
@@ -146,13 +152,13 @@ def asks_once_to_end() -> Cores:
 def a_quorum_is_healthy() -> Cores:
     """The cluster is reported healthy as soon as a quorum serves, even if members are missing."""
 
-    def all_well(context: Context) -> bool:
+    def quorum_serves(context: Context) -> bool:
         return assess(context.model, context.now).serving
 
     return scheduler_with(
         conditions={
-            "cluster_is_healthy": all_well,
-            "cluster_is_unhealthy": lambda context: not all_well(context),
+            "cluster_is_healthy": quorum_serves,
+            "cluster_is_unhealthy": lambda context: not quorum_serves(context),
         }
     )
 
@@ -161,52 +167,54 @@ def a_quorum_is_healthy() -> Cores:
 def a_leader_is_progress() -> Cores:
     """The scheduler assumes that Raft makes progress whenever a member reports a leader."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MemberProbed)
-        done = ACTIONS["handle_member_probed"](context)
+        result = ACTIONS["handle_member_probed"](context)
         if not event.health.leader:
-            return done
-        return done.update(
-            write_probe=evolve(done.model.write_probe, committed_at=context.now, failing_since=None)
+            return result
+        return result.update(
+            write_probe=evolve(
+                result.model.write_probe, committed_at=context.now, failing_since=None
+            )
         )
 
-    return scheduler_with(actions={"handle_member_probed": take})
+    return scheduler_with(actions={"handle_member_probed": handle})
 
 
 @planted("serving_is_seen", "healthy_is_seen")
 def one_answers_for_all() -> Cores:
     """One endpoint's health counts for all members, as in the original etcd-mesos."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MemberProbed)
-        done = ACTIONS["handle_member_probed"](context)
+        result = ACTIONS["handle_member_probed"](context)
         if not event.health.serving_voter:
-            return done
-        seen = done.model.member_view(event.member)
-        views = {m.name: seen for m in done.model.record.members}
-        return done.update(member_views={**done.model.member_views, **views})
+            return result
+        probed_view = result.model.member_view(event.member)
+        views = {member.name: probed_view for member in result.model.record.members}
+        return result.update(member_views={**result.model.member_views, **views})
 
-    return scheduler_with(actions={"handle_member_probed": take})
+    return scheduler_with(actions={"handle_member_probed": handle})
 
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well", "the_headline_is_true")
 def health_never_ages() -> Cores:
     """A member's last successful probe never expires, so failed probes have no effect."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_command_result"](context)
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_command_result"](context)
         views = {
             name: evolve(view, failing_since=None, latest_at=context.now)
-            for name, view in done.model.member_views.items()
+            for name, view in result.model.member_views.items()
         }
-        progress = evolve(done.model.write_probe, failing_since=None)
+        progress = evolve(result.model.write_probe, failing_since=None)
         if progress.committed_at is not None:
             progress = evolve(progress, committed_at=context.now)
-        return done.update(member_views=views, write_probe=progress)
+        return result.update(member_views=views, write_probe=progress)
 
-    return scheduler_with(actions={"handle_command_result": take})
+    return scheduler_with(actions={"handle_command_result": handle})
 
 
 @planted("it_ends_well", "the_headline_is_true")
@@ -215,11 +223,15 @@ def a_failed_probe_is_the_last() -> Cores:
 
     def plan(context: Context) -> Context:
         failing = {
-            n: v for n, v in context.model.member_views.items() if v.failing_since is not None
+            name: view
+            for name, view in context.model.member_views.items()
+            if view.failing_since is not None
         }
-        never = {n: evolve(v, next_probe_at=context.now + 3600.0) for n, v in failing.items()}
+        postponed = {
+            name: evolve(view, next_probe_at=context.now + 3600.0) for name, view in failing.items()
+        }
         return ACTIONS["plan_probes"](
-            context.update(member_views={**context.model.member_views, **never})
+            context.update(member_views={**context.model.member_views, **postponed})
         )
 
     return scheduler_with(actions={"plan_probes": plan})
@@ -231,41 +243,41 @@ def only_a_refusal_is_silence() -> Cores:
     is not noticed."""
 
     def around(step: ClusterStep) -> ClusterStep:
-        def read(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
+        def misread(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             if isinstance(event, CommandFailed) and isinstance(event.command, ProbeMember):
-                known = model.member_view(event.command.member).latest
-                if known is not None and WITHOUT_A_WORD in event.reason:
-                    event = e.MemberProbed(member=event.command.member, health=known)
+                last_health = model.member_view(event.command.member).latest
+                if last_health is not None and WITHOUT_A_WORD in event.reason:
+                    event = e.MemberProbed(member=event.command.member, health=last_health)
             return step(model, event, now)
 
-        return read
+        return misread
 
     return scheduler_with(around=around)
 
 
 @frozen
-class _StatusAsNobody(EtcdClient):
+class _AnonymousStatusClient(EtcdClient):
     """Asks for a member's status without its user, and without a certificate that peers accept."""
 
     def status(self, url: str, done: Done[MemberHealth]) -> None:
-        nobody = EtcdClient(self.network, self.source, self.timeout, certificate=False)
-        nobody.status(url, done)
+        anonymous = EtcdClient(self.network, self.source, self.timeout, certificate=False)
+        anonymous.status(url, done)
 
 
 @planted("it_ends_well", "healthy_is_seen", "serving_is_seen")
 def asks_as_nobody_how_members_are() -> Cores:
     """Probes carry no credentials.  Status requires a user and the peer URL requires a certificate,
     so with authentication and TLS no member is ever seen serving."""
-    return evolve(real_cores(), etcd_client=_StatusAsNobody)
+    return evolve(real_cores(), etcd_client=_AnonymousStatusClient)
 
 
 @planted("it_ends_well")
 def certifies_the_healthy_alone() -> Cores:
     """Certificates are signed only while the cluster is healthy, so a replacement waits forever."""
 
-    def take(context: Context) -> Context:
+    def handle(context: Context) -> Context:
         if context.model.phase not in ("bootstrapping", "healthy"):
             return context
         return ACTIONS["handle_certificate_request"](context)
 
-    return scheduler_with(actions={"handle_certificate_request": take})
+    return scheduler_with(actions={"handle_certificate_request": handle})

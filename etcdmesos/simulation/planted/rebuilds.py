@@ -25,11 +25,13 @@ def bootstraps_beside_its_volumes() -> Cores:
 @planted("acknowledged_writes_are_kept")
 def forgets_the_backups_with_the_record() -> Cores:
     """A reseed compares only backups of the record's generation, which a rebuild has raised."""
-    real = copies.current_backups
+    real_current_backups = copies.current_backups
 
-    def current(model: Model) -> tuple[Manifest, ...]:
+    def same_generation_only(model: Model) -> tuple[Manifest, ...]:
         return tuple(
-            backup for backup in real(model) if backup.generation == model.record.generation
+            backup
+            for backup in real_current_backups(model)
+            if backup.generation == model.record.generation
         )
 
-    return replacing(gate_with({}), copies, current_backups=current)
+    return replacing(gate_with({}), copies, current_backups=same_generation_only)

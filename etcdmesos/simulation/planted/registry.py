@@ -1,8 +1,8 @@
-"""Planted bugs: what one is, and how the real cores are put together with one in them.
+"""The registry of planted bugs, and helpers that build controllers with a bug in them.
 
-A bug replaces an entry of a core's registries, transitions of its chart, a rule of the gate, or
-what goes in or out of its step: never a flag in the product.  The cores do without their own checks
-then, since what is to be proven is that the oracles find it.
+A bug replaces a controller's action, condition or transitions, a rule of the gate, or the input or
+output of its step.  The product has no flags for bugs.  The controller's own invariants are
+disabled, because the aim is to prove that the oracles find the bug.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ ClusterStep = Callable[[Model, Event, float], Step[Model, Record]]
 
 @frozen
 class PlantedBug:
-    """One realistic slip in a safety rule, and the oracles that have to find it."""
+    """One realistic mistake in a safety rule, and the oracles that must find it."""
 
     name: str
     story: str
@@ -60,20 +60,20 @@ _registered: dict[str, PlantedBug] = {}
 
 
 def planted(*oracles: str) -> Callable[[Callable[[], Cores]], Callable[[], Cores]]:
-    """Register a function that returns cores with a bug; its docstring is the bug's story."""
+    """Register a function that returns controllers with a bug, which its docstring describes."""
 
     def register(function: Callable[[], Cores]) -> Callable[[], Cores]:
         name = function.__name__
         assert name not in _registered, f"two planted bugs called {name}"
-        story = " ".join((function.__doc__ or "").split())
-        _registered[name] = PlantedBug(name, story, oracles, function)
+        description = " ".join((function.__doc__ or "").split())
+        _registered[name] = PlantedBug(name, description, oracles, function)
         return function
 
     return register
 
 
 def registered() -> Mapping[str, PlantedBug]:
-    """All planted bugs by name, in the order of their definitions."""
+    """Return all planted bugs by name, in the order of their definitions."""
     return _registered
 
 
@@ -83,19 +83,21 @@ def scheduler_with(
     chart: Callable[[Definition], Definition] | None = None,
     around: Callable[[ClusterStep], ClusterStep] | None = None,
 ) -> Cores:
-    """The real cores, with the controller's actions, conditions or chart replaced where given, or
-    its step wrapped."""
+    """Return the real controllers with parts of the scheduler's controller replaced.
+
+    `chart` edits its statechart, and `around` wraps its step function.
+    """
     definition = read(cluster.CHART)
     if chart is not None:
         definition = chart(definition)
-    core = cluster.Controller().without_invariants()
-    core = core.variant(definition, **(actions or {}), **(conditions or {}))
-    step = core.step if around is None else around(core.step)
-    return evolve(real_cores(), start=core.start, step=step)
+    controller = cluster.Controller().without_invariants()
+    controller = controller.variant(definition, **(actions or {}), **(conditions or {}))
+    step = controller.step if around is None else around(controller.step)
+    return evolve(real_cores(), start=controller.start, step=step)
 
 
 def letting_out(change: Callable[[Step[Model, Record]], Step[Model, Record]]) -> Cores:
-    """The real cores, but what a step of the controller leads to is changed on its way out."""
+    """Return the real controllers, with `change` applied to each step result of the scheduler."""
 
     def around(step: ClusterStep) -> ClusterStep:
         return lambda model, event, now: change(step(model, event, now))
@@ -104,17 +106,17 @@ def letting_out(change: Callable[[Step[Model, Record]], Step[Model, Record]]) ->
 
 
 def planned_by(plan: Action) -> Cores:
-    """The real cores, but with this in the place of the plan for etcd's membership."""
+    """Return the real controllers, with `plan` in place of the action `plan_membership`."""
     return scheduler_with(actions={"plan_membership": plan})
 
 
 def rule_for(act: type[Act]) -> Rule:
-    """The gate's real rule."""
+    """Return the gate's real rule for `act`."""
     return gate._RULES[act]
 
 
 def gate_with(rules: Mapping[type[Act], Rule], **actions: Action) -> Cores:
-    """The real cores, but with these rules in the gate, and these actions in the controller."""
+    """Return the real controllers, with these gate rules and scheduler actions replaced."""
     return replacing(scheduler_with(actions), gate, _RULES={**gate._RULES, **rules})
 
 
@@ -158,7 +160,7 @@ def executor_with(
     actions: Mapping[str, ExecutorAction] | None = None,
     conditions: Mapping[str, ExecutorCondition] | None = None,
 ) -> Cores:
-    """The real cores, but the executor's actions or conditions replaced where given."""
-    core = executor.Controller().without_invariants()
-    core = core.variant(**(actions or {}), **(conditions or {}))
-    return evolve(real_cores(), executor_start=core.start, executor_step=core.step)
+    """Return the real controllers, with these actions and conditions of the executor replaced."""
+    controller = executor.Controller().without_invariants()
+    controller = controller.variant(**(actions or {}), **(conditions or {}))
+    return evolve(real_cores(), executor_start=controller.start, executor_step=controller.step)

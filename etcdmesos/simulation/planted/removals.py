@@ -1,4 +1,4 @@
-"""Planted bugs in the removal of members: who leaves etcd's list, and when."""
+"""Planted bugs in removing members and their persistent volumes."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import gate_with, planned_by, planted, scheduler_with
 
 LONG_AGO = -1e6
-"""Seconds: longer ago than any time-out."""
+"""A time so far in the past that every timeout has expired."""
 
 
 @planted("only_the_failed_are_removed", "removals_leave_a_quorum")
@@ -49,16 +49,18 @@ def takes_a_failed_probe_for_death() -> Cores:
             name: evolve(view, failing_since=LONG_AGO) if view.failing_since is not None else view
             for name, view in context.model.member_views.items()
         }
-        apart = {n: LONG_AGO for n, view in views.items() if view.failing_since is not None}
-        done = ACTIONS["plan_membership"](
-            context.update(member_views=views, disconnected_since=apart)
+        disconnected = {
+            name: LONG_AGO for name, view in views.items() if view.failing_since is not None
+        }
+        result = ACTIONS["plan_membership"](
+            context.update(member_views=views, disconnected_since=disconnected)
         )
-        return done.update(
+        return result.update(
             member_views={
                 name: context.model.member_views.get(name, view)
                 if view == views.get(name)
                 else view
-                for name, view in done.model.member_views.items()
+                for name, view in result.model.member_views.items()
             }
         )
 
@@ -68,34 +70,48 @@ def takes_a_failed_probe_for_death() -> Cores:
 @planted("only_the_failed_are_removed", "the_serving_stay")
 def unreachable_is_replaced_at_once() -> Cores:
     """TASK_UNREACHABLE counts as dead at once, without -member-timeout."""
-    return planned_by(_removing_the_unreachable(after=0.0))
+    return planned_by(_plan_removing_unreachable(after=0.0))
 
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
 def out_of_sight_is_out_of_the_cluster() -> Cores:
     """A member that Mesos cannot reach for -member-timeout is replaced even if it is serving.  A
     master restart then removes most members."""
-    return planned_by(_removing_the_unreachable(after=None))
+    return planned_by(_plan_removing_unreachable(after=None))
 
 
-def _removing_the_unreachable(after: float | None) -> Callable[[Context], Context]:
-    """A plan that removes voters on the word of Mesos, while the others are a quorum."""
+def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Context]:
+    """Return a planner that removes a voter which Mesos cannot reach, if a quorum remains.
+
+    It waits `after` seconds first, or -member-timeout if that is None.
+    """
 
     def plan(context: Context) -> Context:
         model = context.model
-        state, listing = assess(model, context.now), model.membership.member_list
+        health = assess(model, context.now)
+        member_list = model.membership.member_list
         busy = model.under_way(OfMembership) or model.record.change is not None
-        if not state.serving or busy or listing is None:
+        if not health.serving or busy or member_list is None:
             return ACTIONS["plan_membership"](context)
         limit = model.settings.member_timeout if after is None else after
         for member in model.record.members:
-            entry = listing.by_id(member.id)
-            away = [model.unreachable_since.get(t.id, math.inf) for t in member.tasks]
-            if entry is None or entry.learner or all(context.now - at < limit for at in away):
+            entry = member_list.by_id(member.id)
+            unreachable_times = [
+                model.unreachable_since.get(task.id, math.inf) for task in member.tasks
+            ]
+            if (
+                entry is None
+                or entry.learner
+                or all(context.now - since < limit for since in unreachable_times)
+            ):
                 continue
-            rest = [one.id for one in listing.members if not one.learner and one != entry]
-            if has_quorum(len(serving_ids(model, context.now).intersection(rest)), len(rest)):
-                return _removing(context, member, state.agreeing)
+            other_voters = [
+                other.id for other in member_list.members if not other.learner and other != entry
+            ]
+            if has_quorum(
+                len(serving_ids(model, context.now).intersection(other_voters)), len(other_voters)
+            ):
+                return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
     return plan
@@ -107,31 +123,36 @@ def removes_without_counting_the_rest() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        state, listing = assess(model, context.now), model.membership.member_list
+        health = assess(model, context.now)
+        member_list = model.membership.member_list
         busy = model.under_way(OfMembership) or model.record.change is not None
-        if not state.serving or busy or listing is None:
+        if not health.serving or busy or member_list is None:
             return ACTIONS["plan_membership"](context)
         for member in model.record.members:
-            away = [model.unreachable_since.get(t.id, context.now) for t in member.tasks]
-            late = any(context.now - at >= model.settings.member_timeout for at in away)
-            if member.role is Role.VOTER and late and listing.by_id(member.id) is not None:
-                return _removing(context, member, state.agreeing)
+            unreachable_times = [
+                model.unreachable_since.get(task.id, context.now) for task in member.tasks
+            ]
+            timed_out = any(
+                context.now - since >= model.settings.member_timeout for since in unreachable_times
+            )
+            if member.role is Role.VOTER and timed_out and member_list.by_id(member.id) is not None:
+                return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
     return planned_by(plan)
 
 
-def _removing(context: Context, member: Member, serving: tuple[str, ...]) -> Context:
-    """With its removal on record and asked for, properly but for the reason."""
+def _request_removal(context: Context, member: Member, serving: tuple[str, ...]) -> Context:
+    """Save and request the removal of `member`, without checking that it is justified."""
     record = context.model.record
-    through = next(m for m in record.members if m.name in serving)
+    serving_member = next(other for other in record.members if other.name in serving)
     change = MembershipChange(
         kind=ChangeKind.REMOVE, member=member.name, id=member.id, generation=record.generation
     )
     return (
         context.update_record(change=change)
         .update_member(evolve(member, step=Step.REMOVING))
-        .ask(RemoveMember(member=member.name, id=member.id, client_url=through.client_url))
+        .ask(RemoveMember(member=member.name, id=member.id, client_url=serving_member.client_url))
         .check_again()
     )
 
@@ -142,20 +163,28 @@ def removes_the_live_with_the_dead() -> Cores:
     removed."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        change, record = done.model.record.change, done.model.record
-        begun = context.model.record.change is None and change is not None
-        if not begun or change is None or change.kind is not ChangeKind.REMOVE or not change.member:
-            return done
-        others = [m for m in record.members if m.name != change.member and m.id]
+        result = ACTIONS["plan_membership"](context)
+        change = result.model.record.change
+        record = result.model.record
+        just_started = context.model.record.change is None and change is not None
+        if (
+            not just_started
+            or change is None
+            or change.kind is not ChangeKind.REMOVE
+            or not change.member
+        ):
+            return result
+        others = [member for member in record.members if member.name != change.member and member.id]
         if not others:
-            return done
+            return result
         wrong = evolve(change, member=others[0].name, id=others[0].id)
         commands = tuple(
-            evolve(x, member=wrong.member, id=wrong.id) if isinstance(x, RemoveMember) else x
-            for x in done.commands
+            evolve(command, member=wrong.member, id=wrong.id)
+            if isinstance(command, RemoveMember)
+            else command
+            for command in result.commands
         )
-        return evolve(done.update_record(change=wrong), commands=commands)
+        return evolve(result.update_record(change=wrong), commands=commands)
 
     return planned_by(plan)
 
@@ -165,13 +194,19 @@ def counts_the_quorum_from_the_target_size() -> Cores:
     """The quorum is calculated from -cluster-size instead of the current membership."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        removes = [x for x in done.commands if isinstance(x, RemoveMember) and x.member]
-        state = assess(context.model, context.now)
-        well = len([n for n in state.agreeing if not removes or n != removes[0].member])
-        if removes and not has_quorum(well, context.model.settings.cluster_size):
+        result = ACTIONS["plan_membership"](context)
+        removals = [
+            command
+            for command in result.commands
+            if isinstance(command, RemoveMember) and command.member
+        ]
+        health = assess(context.model, context.now)
+        serving_count = len(
+            [name for name in health.agreeing if not removals or name != removals[0].member]
+        )
+        if removals and not has_quorum(serving_count, context.model.settings.cluster_size):
             return context
-        return done
+        return result
 
     return planned_by(plan)
 
@@ -179,7 +214,9 @@ def counts_the_quorum_from_the_target_size() -> Cores:
 @planted("the_dead_leave_first")
 def adds_before_the_dead_are_removed() -> Cores:
     """Of two dead voters one is removed, and its replacement is added while the other is listed."""
-    return _adding_without(lambda c: [] if learner(c.model.record) is not None else _dead(c))
+    return _with_additions_ignoring(
+        lambda context: [] if learner(context.model.record) is not None else _dead_voters(context)
+    )
 
 
 @planted("one_change_at_a_time")
@@ -187,54 +224,67 @@ def adds_beside_a_learner() -> Cores:
     """Two members are missing, so the second one is added while the first has yet to catch up."""
 
     def joining(context: Context) -> list[Member]:
-        found = learner(context.model.record)
-        return [found] if found is not None and found.step is Step.JOINING else []
+        member = learner(context.model.record)
+        return [member] if member is not None and member.step is Step.JOINING else []
 
-    return _adding_without(joining)
+    return _with_additions_ignoring(joining)
 
 
-def _adding_without(overlooked: Callable[[Context], Collection[Member]]) -> Cores:
-    """Cores that add a member as if those that are overlooked did not exist."""
+def _with_additions_ignoring(overlooked: Callable[[Context], Collection[Member]]) -> Cores:
+    """Return controllers that add members as if those from `overlooked` did not exist."""
 
     def plan(context: Context) -> Context:
-        model, listing, members = (
-            context.model,
-            context.model.membership.member_list,
-            overlooked(context),
-        )
+        model = context.model
+        member_list = context.model.membership.member_list
+        members = overlooked(context)
         full = len(model.record.members) >= model.record.target_size
-        if not members or model.record.change is not None or full or listing is None:
+        if not members or model.record.change is not None or full or member_list is None:
             return ACTIONS["plan_membership"](context)
-        ids, view = [m.id for m in members], model.membership
-        entries = tuple(x for x in listing.members if x.id not in ids)
-        shorter = evolve(view, member_list=evolve(listing, members=entries))
-        agents = [m.agent_id for m in members]
-        offers = {i: h for i, h in model.offers.items() if h.offer.agent_id not in agents}
-        done = ACTIONS["plan_membership"](
-            context.update(record=_without(context, members), membership=shorter, offers=offers)
+        ids = [member.id for member in members]
+        view = model.membership
+        entries = tuple(entry for entry in member_list.members if entry.id not in ids)
+        filtered = evolve(view, member_list=evolve(member_list, members=entries))
+        agents = [member.agent_id for member in members]
+        offers = {
+            offer_id: held
+            for offer_id, held in model.offers.items()
+            if held.offer.agent_id not in agents
+        }
+        result = ACTIONS["plan_membership"](
+            context.update(
+                record=_record_without(context, members), membership=filtered, offers=offers
+            )
         ).update(offers=model.offers)
-        if not any(isinstance(x, AddLearner) for x in done.commands):
+        if not any(isinstance(command, AddLearner) for command in result.commands):
             return (
                 ACTIONS["plan_membership"](context) if context.now >= view.next_list_at else context
             )
-        return done.update_record(members=(*model.record.members, done.model.record.members[-1]))
+        return result.update_record(
+            members=(*model.record.members, result.model.record.members[-1])
+        )
 
-    def ask(context: Context) -> Context:
-        shorter = context.update(record=_without(context, overlooked(context)))
-        return ACTIONS["plan_offers"](shorter).update(record=context.model.record)
+    def plan_offers(context: Context) -> Context:
+        filtered = context.update(record=_record_without(context, overlooked(context)))
+        return ACTIONS["plan_offers"](filtered).update(record=context.model.record)
 
-    return scheduler_with(actions={"plan_membership": plan, "plan_offers": ask})
+    return scheduler_with(actions={"plan_membership": plan, "plan_offers": plan_offers})
 
 
-def _dead(context: Context) -> list[Member]:
-    """The voters that are known to have ended."""
+def _dead_voters(context: Context) -> list[Member]:
+    """Return the voters whose tasks are known to have exited."""
     model = context.model
-    return [m for m in model.record.members if m.role is Role.VOTER and model.has_exited(m)]
+    return [
+        member
+        for member in model.record.members
+        if member.role is Role.VOTER and model.has_exited(member)
+    ]
 
 
-def _without(context: Context, members: Collection[Member]) -> Record:
+def _record_without(context: Context, members: Collection[Member]) -> Record:
     record = context.model.record
-    return evolve(record, members=tuple(m for m in record.members if m not in members))
+    return evolve(
+        record, members=tuple(member for member in record.members if member not in members)
+    )
 
 
 @planted("the_unstarted_come_first")
@@ -242,16 +292,17 @@ def removes_beside_the_unstarted() -> Cores:
     """A dead voter is removed at once, even while a learner has not started."""
 
     def plan(context: Context) -> Context:
-        joining, listing = learner(context.model.record), context.model.membership.member_list
-        if joining is None or listing is None or context.model.record.change is not None:
+        joining = learner(context.model.record)
+        member_list = context.model.membership.member_list
+        if joining is None or member_list is None or context.model.record.change is not None:
             return ACTIONS["plan_membership"](context)
-        state = assess(context.model, context.now)
+        health = assess(context.model, context.now)
         model = context.model
         for member in model.record.members:
             dead = member.role is Role.VOTER and model.has_exited(member)
             busy = model.under_way(OfMembership)
-            if dead and state.serving and not busy and listing.by_id(member.id):
-                return _removing(context, member, state.agreeing)
+            if dead and health.serving and not busy and member_list.by_id(member.id):
+                return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
     return planned_by(plan)
@@ -279,11 +330,12 @@ def reservations_stay() -> Cores:
     """Volumes are destroyed, but their CPUs and memory stay reserved."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_volumes"](context)
+        result = ACTIONS["plan_volumes"](context)
         commands = tuple(
-            evolve(c, reserved=()) if isinstance(c, DestroyVolumes) else c for c in done.commands
+            evolve(command, reserved=()) if isinstance(command, DestroyVolumes) else command
+            for command in result.commands
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
     return scheduler_with(actions={"plan_volumes": plan})
 
@@ -294,10 +346,10 @@ def volumes_end_with_their_tasks() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        ended = [one for one in model.record.members if model.has_exited(one)]
-        context = retire_volumes(context, ended, disposable=True)
-        done = ACTIONS["plan_volumes"](context.update(record=_without(context, ended)))
-        return ACTIONS["plan_restarts"](done.update_record(members=model.record.members))
+        exited = [member for member in model.record.members if model.has_exited(member)]
+        context = retire_volumes(context, exited, disposable=True)
+        result = ACTIONS["plan_volumes"](context.update(record=_record_without(context, exited)))
+        return ACTIONS["plan_restarts"](result.update_record(members=model.record.members))
 
     return scheduler_with(actions={"plan_restarts": plan})
 
@@ -308,24 +360,26 @@ def takes_the_volume_that_is_there() -> Cores:
 
     def plan(context: Context) -> Context:
         offers = context.model.offers
-        done = ACTIONS["plan_membership"](context)
+        result = ACTIONS["plan_membership"](context)
         commands = tuple(
-            _on_what_is_there(c, offers) if isinstance(c, Launch) else c for c in done.commands
+            _with_offered_volume(command, offers) if isinstance(command, Launch) else command
+            for command in result.commands
         )
-        return evolve(done, commands=commands)
+        return evolve(result, commands=commands)
 
-    kept = Wait(Reason(Code.NOT_DECIDED))
-    return gate_with({DestroyVolume: lambda *_: kept}, plan_membership=plan)
+    never_destroy = Wait(Reason(Code.NOT_DECIDED))
+    return gate_with({DestroyVolume: lambda *_: never_destroy}, plan_membership=plan)
 
 
-def _on_what_is_there(launch: Launch, offers: Mapping[str, HeldOffer]) -> Launch:
+def _with_offered_volume(launch: Launch, offers: Mapping[str, HeldOffer]) -> Launch:
+    """Return `launch` changed to use the first existing volume in its offers, if there is one."""
     held = [offers[offer_id].offer for offer_id in launch.offer_ids if offer_id in offers]
-    volumes = [one for offer in held for one in offer.resources if volume_id(one)]
+    volumes = [resource for offer in held for resource in offer.resources if volume_id(resource)]
     if not volumes:
         return launch
-    return evolve(launch, tasks=tuple(_on(volumes[0], task) for task in launch.tasks))
+    return evolve(launch, tasks=tuple(_with_volume(volumes[0], task) for task in launch.tasks))
 
 
-def _on(volume: Resource, task: Task) -> Task:
-    resources = tuple(volume if volume_id(one) else one for one in task.resources)
+def _with_volume(volume: Resource, task: Task) -> Task:
+    resources = tuple(volume if volume_id(resource) else resource for resource in task.resources)
     return evolve(task, resources=resources, create=())

@@ -1,4 +1,4 @@
-"""Planted bugs in the replacement of members: who joins, and what becomes of who left."""
+"""Planted bugs in adding replacement members, and in handling the members that they replace."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ def promotes_at_once() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        joining, state = learner(model.record), assess(model, context.now)
+        joining = learner(model.record)
+        health = assess(model, context.now)
         view = model.membership
         if (
             joining is None
@@ -59,18 +60,22 @@ def promotes_at_once() -> Cores:
             or model.record.change is not None
             or model.under_way(OfMembership)
             or view.member_list is None
-            or not state.serving
+            or not health.serving
         ):
             return ACTIONS["plan_membership"](context)
-        through = next(m for m in model.record.members if m.name in state.agreeing)
+        serving_member = next(
+            member for member in model.record.members if member.name in health.agreeing
+        )
         change = MembershipChange(
             kind=ChangeKind.PROMOTE,
             member=joining.name,
             id=joining.id,
             generation=model.record.generation,
         )
-        asked = PromoteLearner(member=joining.name, id=joining.id, client_url=through.client_url)
-        return context.update_record(change=change).ask(asked).check_again()
+        promotion = PromoteLearner(
+            member=joining.name, id=joining.id, client_url=serving_member.client_url
+        )
+        return context.update_record(change=change).ask(promotion).check_again()
 
     return planned_by(plan)
 
@@ -80,15 +85,15 @@ def asks_again_without_looking() -> Cores:
     """An unanswered addition is retried without reading the member list, which leaves two unstarted
     entries."""
 
-    def take(context: Context) -> Context:
-        done = ACTIONS["handle_command_result"](context)
+    def handle(context: Context) -> Context:
+        result = ACTIONS["handle_command_result"](context)
         command = getattr(context.event, "command", None)
         if not isinstance(command, AddLearner) or isinstance(context.event, CommandDone):
-            return done
-        known = context.model.membership.member_list
-        return done.update(membership=evolve(done.model.membership, member_list=known))
+            return result
+        stale_list = context.model.membership.member_list
+        return result.update(membership=evolve(result.model.membership, member_list=stale_list))
 
-    return scheduler_with(actions={"handle_command_result": take})
+    return scheduler_with(actions={"handle_command_result": handle})
 
 
 @planted("it_ends_well")
@@ -96,10 +101,12 @@ def ignores_ghosts() -> Cores:
     """The scheduler ignores unstarted entries in the member list."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        change = done.model.record.change
-        ghost = change is not None and change.kind is ChangeKind.REMOVE and change.member == ""
-        return context if ghost else done
+        result = ACTIONS["plan_membership"](context)
+        change = result.model.record.change
+        removes_unstarted = (
+            change is not None and change.kind is ChangeKind.REMOVE and change.member == ""
+        )
+        return context if removes_unstarted else result
 
     return planned_by(plan)
 
@@ -109,15 +116,16 @@ def never_gives_a_learner_up() -> Cores:
     """The scheduler waits forever for a learner that died while joining."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        change, joining = done.model.record.change, learner(context.model.record)
+        result = ACTIONS["plan_membership"](context)
+        change = result.model.record.change
+        joining = learner(context.model.record)
         evicts = (
             change is not None
             and joining is not None
             and change.kind is ChangeKind.REMOVE
             and change.member == joining.name
         )
-        return context if evicts else done
+        return context if evicts else result
 
     return planned_by(plan)
 
@@ -126,16 +134,16 @@ def never_gives_a_learner_up() -> Cores:
 def forgets_the_task_of_the_removed() -> Cores:
     """When an agent returns with the task of a replaced member, the scheduler does not kill it."""
 
-    def forgetting(action: str) -> Callable[[Context], Context]:
+    def wrap_action(action: str) -> Callable[[Context], Context]:
         def forget(context: Context) -> Context:
-            done = ACTIONS[action](context)
-            strays = done.model.stray_tasks() if context.model.record.served else ()
-            return done.update(tasks=without(done.model.tasks, *strays))
+            result = ACTIONS[action](context)
+            strays = result.model.stray_tasks() if context.model.record.served else ()
+            return result.update(tasks=without(result.model.tasks, *strays))
 
         return forget
 
     names = ("handle_task_updated", "plan_membership")
-    return scheduler_with(actions={name: forgetting(name) for name in names})
+    return scheduler_with(actions={name: wrap_action(name) for name in names})
 
 
 @planted("the_removed_stay_out")
@@ -145,36 +153,39 @@ def lets_the_returned_in_again() -> Cores:
     def around(step: ClusterStep) -> ClusterStep:
         removed: dict[str, Member] = {}
 
-        def remembering(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
-            task = event.status.task_id if isinstance(event, e.TaskUpdated) else ""
+        def readmitting_step(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
+            task_id = event.status.task_id if isinstance(event, e.TaskUpdated) else ""
             if isinstance(event, e.RecordLoaded):
                 removed.clear()
-            back = removed.get(task)
-            done = step(model, event, now)
+            returned = removed.get(task_id)
+            result = step(model, event, now)
             if (
-                back is not None
+                returned is not None
                 and isinstance(event, e.TaskUpdated)
                 and event.status.state in ALIVE
-                and done.model.phase in WATCHING
-                and done.model.record.member(back.name) is None
+                and result.model.phase in WATCHING
+                and result.model.record.member(returned.name) is None
             ):
-                return _welcoming(done, back)
+                return _with_member_readmitted(result, returned)
             for member in model.record.members if model.store.loaded else ():
-                if done.model.record.member(member.name) is None:
-                    removed.update((t.id, member) for t in member.tasks)
-            return done
+                if result.model.record.member(member.name) is None:
+                    removed.update((task.id, member) for task in member.tasks)
+            return result
 
-        return remembering
+        return readmitting_step
 
     return scheduler_with(around=around)
 
 
-def _welcoming(done: CoreStep[Model, Record], back: Member) -> CoreStep[Model, Record]:
-    """With this member on record again."""
-    record, saved = done.model.record, done.save is not None
-    members = (*record.members, evolve(back, step=Step.VOTER))
+def _with_member_readmitted(
+    result: CoreStep[Model, Record], returned: Member
+) -> CoreStep[Model, Record]:
+    """Return `result` changed to save the removed member `returned` as a voter again."""
+    record = result.model.record
+    saved = result.save is not None
+    members = (*record.members, evolve(returned, step=Step.VOTER))
     record = evolve(record, members=members, sequence=record.sequence + (not saved))
-    return evolve(done, model=evolve(done.model, record=record), save=record)
+    return evolve(result, model=evolve(result.model, record=record), save=record)
 
 
 @planted("learners_start_when_listed")
@@ -182,28 +193,28 @@ def launches_before_it_is_listed() -> Cores:
     """A learner's task is launched before etcd has confirmed the addition."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        asked = [x for x in done.commands if isinstance(x, AddLearner)]
-        view = done.model.membership
-        if not asked or view.member_list is None:
-            return done
-        member = done.model.record.member(asked[0].member)
+        result = ACTIONS["plan_membership"](context)
+        additions = [command for command in result.commands if isinstance(command, AddLearner)]
+        view = result.model.membership
+        if not additions or view.member_list is None:
+            return result
+        member = result.model.record.member(additions[0].member)
         assert member is not None
-        hoped = ListedMember(
+        unconfirmed = ListedMember(
             id="0" * 16,
             name="",
             peer_urls=(member.peer_url,),
             client_urls=(),
             learner=True,
         )
-        listing = evolve(view.member_list, members=(*view.member_list.members, hoped))
-        early = done.update(
-            membership=evolve(view, member_list=listing),
+        member_list = evolve(view.member_list, members=(*view.member_list.members, unconfirmed))
+        early = result.update(
+            membership=evolve(view, member_list=member_list),
             commands_asked=context.model.commands_asked,
             offers=context.model.offers,
         )
         launched = ACTIONS["plan_membership"](early)
-        return launched.update_record(change=done.model.record.change)
+        return launched.update_record(change=result.model.record.change)
 
     return planned_by(plan)
 
@@ -213,20 +224,28 @@ def reuses_the_name_of_the_removed() -> Cores:
     """The replacement takes the place and the name of the one it replaces."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_membership"](context)
-        asked = [x for x in done.commands if isinstance(x, AddLearner)]
-        if not asked or done.model.record.next_member == context.model.record.next_member:
-            return done
-        record, old = done.model.record, asked[0].member
-        taken = {m.name for m in record.members}
-        name = next(f"etcd-{n}" for n in range(1, 1000) if f"etcd-{n}" not in taken)
-        members = tuple(evolve(m, name=name) if m.name == old else m for m in record.members)
+        result = ACTIONS["plan_membership"](context)
+        additions = [command for command in result.commands if isinstance(command, AddLearner)]
+        if not additions or result.model.record.next_member == context.model.record.next_member:
+            return result
+        record = result.model.record
+        fresh_name = additions[0].member
+        taken = {member.name for member in record.members}
+        name = next(f"etcd-{number}" for number in range(1, 1000) if f"etcd-{number}" not in taken)
+        members = tuple(
+            evolve(member, name=name) if member.name == fresh_name else member
+            for member in record.members
+        )
         change = record.change and evolve(record.change, member=name)
         commands = tuple(
-            evolve(x, member=name) if isinstance(x, AddLearner) else x for x in done.commands
+            evolve(command, member=name) if isinstance(command, AddLearner) else command
+            for command in result.commands
         )
-        places = {name if n == old else n: place for n, place in done.model.placements.items()}
-        renamed = done.update_record(members=members, change=change).update(placements=places)
+        placements = {
+            name if key == fresh_name else key: placement
+            for key, placement in result.model.placements.items()
+        }
+        renamed = result.update_record(members=members, change=change).update(placements=placements)
         return evolve(renamed, commands=commands)
 
     return planned_by(plan)
@@ -236,12 +255,12 @@ def reuses_the_name_of_the_removed() -> Cores:
 def asks_before_it_is_on_record() -> Cores:
     """A membership change is requested before it is saved, as in the original etcd-mesos."""
 
-    def late(done: CoreStep[Model, Record]) -> CoreStep[Model, Record]:
+    def drop_save(result: CoreStep[Model, Record]) -> CoreStep[Model, Record]:
         changes = AddLearner | PromoteLearner | RemoveMember
-        asks = any(isinstance(command, changes) for command in done.commands)
-        return evolve(done, save=None) if asks else done
+        changes_membership = any(isinstance(command, changes) for command in result.commands)
+        return evolve(result, save=None) if changes_membership else result
 
-    return letting_out(late)
+    return letting_out(drop_save)
 
 
 @planted("members_are_spared", "kills_are_on_record")
@@ -249,15 +268,15 @@ def kills_who_lost_the_quorum() -> Cores:
     """The scheduler kills the task of any member that has no leader."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_kills"](context)
-        model = done.model
+        result = ACTIONS["plan_kills"](context)
+        model = result.model
         for member in model.record.members if model.record.served else ():
             view = model.member_view(member.name)
             leaderless = view.latest is not None and not view.latest.leader
             if leaderless and member.step is Step.VOTER and member.tasks:
                 task = member.tasks[-1]
-                return done.emit(Kill(task_id=task.id, agent_id=task.agent_id))
-        return done
+                return result.emit(Kill(task_id=task.id, agent_id=task.agent_id))
+        return result
 
     return scheduler_with(actions={"plan_kills": plan})
 
@@ -267,41 +286,42 @@ def accepts_twice() -> Cores:
     """An ACCEPT that the master refused is sent again, with other offers and the same task id."""
 
     def around(step: ClusterStep) -> ClusterStep:
-        last: dict[str, Launch] = {}
+        launch_by_task: dict[str, Launch] = {}
         refused: list[Launch] = []
 
-        def again(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
+        def repeating_step(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             if isinstance(event, e.RecordLoaded):
-                last.clear()
+                launch_by_task.clear()
                 refused.clear()
             if isinstance(event, e.TaskUpdated) and event.status.state in REFUSED:
-                launch = last.pop(event.status.task_id, None)
+                launch = launch_by_task.pop(event.status.task_id, None)
                 if launch is not None and model.phase in WATCHING:
                     refused.append(launch)
-                    done = step(model, TimerFired(), now)
-                    return evolve(done, commands=(*done.commands, Revive()))
-            done = step(model, event, now)
-            for launch in (x for x in done.commands if isinstance(x, Launch)):
-                last.update((task.id, launch) for task in launch.tasks)
-            if refused and isinstance(event, e.OffersReceived) and done.model.phase in WATCHING:
-                return _accepting(done, refused, event)
-            return done
+                    result = step(model, TimerFired(), now)
+                    return evolve(result, commands=(*result.commands, Revive()))
+            result = step(model, event, now)
+            for launch in (command for command in result.commands if isinstance(command, Launch)):
+                launch_by_task.update((task.id, launch) for task in launch.tasks)
+            if refused and isinstance(event, e.OffersReceived) and result.model.phase in WATCHING:
+                return _with_repeated_launch(result, refused, event)
+            return result
 
-        return again
+        return repeating_step
 
     return scheduler_with(around=around)
 
 
-def _accepting(
-    done: CoreStep[Model, Record], refused: list[Launch], event: e.OffersReceived
+def _with_repeated_launch(
+    result: CoreStep[Model, Record], refused: list[Launch], event: e.OffersReceived
 ) -> CoreStep[Model, Record]:
-    """With the refused launch on an offer of its agent, if there is one."""
+    """Return `result` changed to repeat a refused launch, if `event` has an offer from its
+    agent."""
     agent = refused[0].tasks[0].agent_id
     offers = tuple(offer.id for offer in event.offers if offer.agent_id == agent)
     if not offers:
-        return done
-    kept = tuple(x for x in done.commands if not isinstance(x, Decline))
-    return evolve(done, commands=(*kept, evolve(refused.pop(), offer_ids=offers)))
+        return result
+    kept = tuple(command for command in result.commands if not isinstance(command, Decline))
+    return evolve(result, commands=(*kept, evolve(refused.pop(), offer_ids=offers)))
 
 
 @planted("one_change_is_under_way", "changes_follow_a_reading", "changes_are_on_record")
@@ -311,7 +331,11 @@ def does_not_wait_for_the_outcome() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         if model.membership.member_list is not None and model.record.change is not None:
-            others = [x for x in model.commands_asked if not isinstance(x.command, OfMembership)]
+            others = [
+                pending
+                for pending in model.commands_asked
+                if not isinstance(pending.command, OfMembership)
+            ]
             context = context.update(commands_asked=tuple(others))
         return ACTIONS["plan_membership"](context)
 

@@ -1,4 +1,4 @@
-"""Planted bugs in reseeding: when it begins, who is counted, how it is carried out."""
+"""Planted bugs in reseeding: when it starts, which voters count, and how it proceeds."""
 
 from __future__ import annotations
 
@@ -40,59 +40,72 @@ def reseeds_though_data_may_return() -> Cores:
     """The scheduler reseeds as soon as a majority has exited, although their data may return."""
 
     def watch(context: Context) -> Context:
-        truth = context.model.record
-        gone = tuple(evolve(member, data_gone=True) for member in truth.members)
-        done = ACTIONS["watch_quorum"](context.update(record=evolve(truth, members=gone)))
-        told = {member.name: member.data_gone for member in truth.members}
-        members = tuple(evolve(m, data_gone=told[m.name]) for m in done.model.record.members)
-        return done.update(record=evolve(done.model.record, members=members))
+        real = context.model.record
+        without_data = tuple(evolve(member, data_gone=True) for member in real.members)
+        result = ACTIONS["watch_quorum"](context.update(record=evolve(real, members=without_data)))
+        real_data_gone = {member.name: member.data_gone for member in real.members}
+        members = tuple(
+            evolve(member, data_gone=real_data_gone[member.name])
+            for member in result.model.record.members
+        )
+        return result.update(record=evolve(result.model.record, members=members))
 
     return scheduler_with(actions={"watch_quorum": watch})
 
 
 Lie = Callable[[Model, float], Mapping[str, Any]]
-"""Fields of the model, or of its record, as a slip takes them."""
+"""A function of the model and the time that returns false values for fields, by name."""
 
 
-def _believing(lie: Lie) -> Cores:
-    """Cores that plan reseeds as if these fields of the model were so."""
+def _with_false_model(falsify: Lie) -> Cores:
+    """Return controllers that plan reseeds with the model's fields overridden by `falsify`."""
 
-    def plan(name: str) -> Action:
-        def believe(context: Context) -> Context:
-            truth, lies = context.model, dict(lie(context.model, context.now))
-            done = ACTIONS[name](context.update(**lies))
-            # What the plan has not changed is what it was.
-            back = {k: getattr(truth, k) for k in lies if getattr(done.model, k) is lies[k]}
-            return done.update(**back)
+    def wrap_action(name: str) -> Action:
+        def action(context: Context) -> Context:
+            real = context.model
+            overrides = dict(falsify(context.model, context.now))
+            result = ACTIONS[name](context.update(**overrides))
+            # Restore the real value of each field that the action has not changed.
+            restored = {
+                field: getattr(real, field)
+                for field in overrides
+                if getattr(result.model, field) is overrides[field]
+            }
+            return result.update(**restored)
 
-        return believe
+        return action
 
-    return scheduler_with(actions={name: plan(name) for name in PLANS})
-
-
-def _believing_of_the_record(lie: Lie) -> Cores:
-    """The same of fields of the record."""
-
-    def plan(name: str) -> Action:
-        def believe(context: Context) -> Context:
-            truth, lies = context.model.record, dict(lie(context.model, context.now))
-            lied = evolve(truth, **lies)
-            done = ACTIONS[name](context.update(record=lied))
-            if done.model.record is lied:
-                return done.update(record=truth)
-            if done.model.record.generation != truth.generation:
-                return done
-            made = done.model.record
-            back = {k: getattr(truth, k) for k in lies if getattr(made, k) == lies[k]}
-            return done.update(record=evolve(made, **back))
-
-        return believe
-
-    return scheduler_with(actions={name: plan(name) for name in PLANS})
+    return scheduler_with(actions={name: wrap_action(name) for name in PLANS})
 
 
-def _then(change: Callable[[Context, Context], Context]) -> Cores:
-    """Cores in which a step of an attempt is changed once it is planned."""
+def _with_false_record(falsify: Lie) -> Cores:
+    """Return controllers that plan reseeds with the record's fields overridden by `falsify`."""
+
+    def wrap_action(name: str) -> Action:
+        def action(context: Context) -> Context:
+            real = context.model.record
+            overrides = dict(falsify(context.model, context.now))
+            false_record = evolve(real, **overrides)
+            result = ACTIONS[name](context.update(record=false_record))
+            if result.model.record is false_record:
+                return result.update(record=real)
+            if result.model.record.generation != real.generation:
+                return result
+            new_record = result.model.record
+            restored = {
+                field: getattr(real, field)
+                for field in overrides
+                if getattr(new_record, field) == overrides[field]
+            }
+            return result.update(record=evolve(new_record, **restored))
+
+        return action
+
+    return scheduler_with(actions={name: wrap_action(name) for name in PLANS})
+
+
+def _with_changed_reseed_plan(change: Callable[[Context, Context], Context]) -> Cores:
+    """Return controllers in which `change(before, result)` replaces the result of `plan_reseed`."""
 
     def plan(context: Context) -> Context:
         return change(context, ACTIONS["plan_reseed"](context))
@@ -105,13 +118,15 @@ def _stage(context: Context) -> ReseedStage | None:
     return reseed.stage if reseed is not None else None
 
 
-# When it begins
+# When a reseed starts
 
 
 @planted("reseeds_only_when_quorum_is_gone", "reseeds_wait_for_data")
 def does_not_wait_for_the_time_out() -> Cores:
     """The scheduler reseeds as soon as quorum is lost, whether or not that is proven safe."""
-    return _believing(lambda model, _: {"settings": evolve(model.settings, reseed_timeout=0.0)})
+    return _with_false_model(
+        lambda model, _: {"settings": evolve(model.settings, reseed_timeout=0.0)}
+    )
 
 
 @planted("reseeds_only_when_quorum_is_gone")
@@ -129,13 +144,13 @@ def the_clock_survives_progress() -> Cores:
     """The reseed timeout is not reset when quorum returns."""
 
     def watch(context: Context) -> Context:
-        known = context.model.quorum_watch
-        done = ACTIONS["watch_quorum"](context)
-        if known is None:
-            return done
-        kept = done.model.quorum_watch
-        seen_at = kept.seen_at if kept is not None else context.now
-        return done.update(quorum_watch=evolve(known, seen_at=seen_at))
+        old_watch = context.model.quorum_watch
+        result = ACTIONS["watch_quorum"](context)
+        if old_watch is None:
+            return result
+        new_watch = result.model.quorum_watch
+        seen_at = new_watch.seen_at if new_watch is not None else context.now
+        return result.update(quorum_watch=evolve(old_watch, seen_at=seen_at))
 
     return scheduler_with(actions={"watch_quorum": watch})
 
@@ -144,11 +159,11 @@ def the_clock_survives_progress() -> Cores:
 def the_clock_survives_a_reconnection() -> Cores:
     """The reseed timeout keeps running while the scheduler has no master or no record."""
 
-    def stop(context: Context) -> Context:
+    def keep_timer(context: Context) -> Context:
         watch = context.model.quorum_watch
         return context.update(quorum_watch=watch and evolve(watch, seen_at=context.now))
 
-    return scheduler_with(actions={"reset_quorum_loss_timer": stop})
+    return scheduler_with(actions={"reset_quorum_loss_timer": keep_timer})
 
 
 @planted("reseeds_only_when_quorum_is_gone")
@@ -157,9 +172,11 @@ def the_clock_runs_while_nobody_is_in_reach() -> Cores:
     becomes the seed at once, although the others may follow shortly."""
 
     def watch(context: Context) -> Context:
-        done = ACTIONS["watch_quorum"](context)
-        known = done.model.quorum_watch
-        return done.update(quorum_watch=known and evolve(known, reachable_since=known.since))
+        result = ACTIONS["watch_quorum"](context)
+        new_watch = result.model.quorum_watch
+        return result.update(
+            quorum_watch=new_watch and evolve(new_watch, reachable_since=new_watch.since)
+        )
 
     return scheduler_with(actions={"watch_quorum": watch})
 
@@ -169,7 +186,7 @@ def takes_failed_probes_for_a_lost_quorum() -> Cores:
     """The scheduler trusts its failed probes over the executors' reports.  If only the scheduler is
     cut off, it reseeds a healthy cluster, as the original etcd-mesos did."""
 
-    def lie(model: Model, _: float) -> Mapping[str, Any]:
+    def falsify(model: Model, _: float) -> Mapping[str, Any]:
         tasks = dict(model.tasks)
         for member in model.record.members:
             if model.member_view(member.name).failing_since is None:
@@ -179,14 +196,14 @@ def takes_failed_probes_for_a_lost_quorum() -> Cores:
                     tasks[task.id] = evolve(tasks[task.id], healthy=False)
         return {"tasks": tasks}
 
-    return _believing(lie)
+    return _with_false_model(falsify)
 
 
 @planted("reseeds_only_when_quorum_is_gone")
 def holds_though_a_survivor_knows_a_leader() -> Cores:
     """A reseed continues even if a survivor reports a leader."""
 
-    def lie(model: Model, _: float) -> Mapping[str, Any]:
+    def falsify(model: Model, _: float) -> Mapping[str, Any]:
         reseed = model.record.reseed
         if reseed is None or reseed.stage in (ReseedStage.SEEDING, ReseedStage.RELEASING):
             return {}
@@ -196,112 +213,120 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
         }
         return {"member_views": views, "write_probe": ProgressView()}
 
-    return _believing(lie)
+    return _with_false_model(falsify)
 
 
-# Who is counted
+# Which voters count
 
 
 @planted("others_are_dead_or_held", "the_proven_serve_alone", "reseeds_only_when_quorum_is_gone")
 def counts_the_unreachable_as_dead() -> Cores:
     """A reseed assumes that an unreachable member cannot be serving."""
 
-    def lie(model: Model, _: float) -> Mapping[str, Any]:
-        gone = {
-            i: evolve(s, state=TaskState.FAILED) if s.state is TaskState.UNREACHABLE else s
-            for i, s in model.tasks.items()
+    def falsify(model: Model, _: float) -> Mapping[str, Any]:
+        tasks = {
+            task_id: evolve(status, state=TaskState.FAILED)
+            if status.state is TaskState.UNREACHABLE
+            else status
+            for task_id, status in model.tasks.items()
         }
-        return {"tasks": gone}
+        return {"tasks": tasks}
 
-    return _believing(lie)
+    return _with_false_model(falsify)
 
 
 @planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def forgets_the_change_in_flight() -> Cores:
     """Only the recorded voters count, although a removal in progress may have shrunk the quorum."""
-    return _believing_of_the_record(lambda _model, _now: {"change": None})
+    return _with_false_record(lambda _model, _now: {"change": None})
 
 
 @planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def forgets_voters_added_by_hand() -> Cores:
     """The quorum calculation ignores voters that were added by hand."""
-    return _believing_of_the_record(lambda _model, _now: {"foreign_voters": ()})
+    return _with_false_record(lambda _model, _now: {"foreign_voters": ()})
 
 
 @planted("nothing_is_seeded_beside_outsiders")
 def forgets_voters_outside() -> Cores:
     """The quorum calculation ignores external members."""
 
-    def lie(model: Model, _: float) -> Mapping[str, Any]:
-        return {"members": tuple(m for m in model.record.members if m.outside is None)}
+    def falsify(model: Model, _: float) -> Mapping[str, Any]:
+        return {
+            "members": tuple(member for member in model.record.members if member.outside is None)
+        }
 
-    return _believing_of_the_record(lie)
+    return _with_false_record(falsify)
 
 
-# How it is carried out
+# How a reseed proceeds
 
 
 @planted("orders_are_on_record")
 def holds_while_it_measures() -> Cores:
     """Survivors are stopped before the hold is saved in the record."""
 
-    def change(before: Context, done: Context) -> Context:
-        if _stage(before) is not ReseedStage.MEASURING or _stage(done) is not ReseedStage.MEASURING:
-            return done
-        return evolve(done, commands=tuple(map(_as_hold, done.commands)))
+    def change(before: Context, result: Context) -> Context:
+        if (
+            _stage(before) is not ReseedStage.MEASURING
+            or _stage(result) is not ReseedStage.MEASURING
+        ):
+            return result
+        return evolve(result, commands=tuple(map(_as_hold, result.commands)))
 
     def _as_hold(command: Command) -> Command:
         if not isinstance(command, SendMessage):
             return command
-        order = orders.decode(command.data)
-        if not isinstance(order, orders.TakeSnapshot):
+        decoded = orders.decode(command.data)
+        if not isinstance(decoded, orders.TakeSnapshot):
             return command
         hold = orders.Hold(
-            task_id=order.task_id, epoch=order.epoch, generation=order.generation, in_force=0
+            task_id=decoded.task_id, epoch=decoded.epoch, generation=decoded.generation, in_force=0
         )
         return evolve(command, data=orders.encode(hold))
 
-    return _then(change)
+    return _with_changed_reseed_plan(change)
 
 
 @planted("orders_are_on_record")
 def two_seeds() -> Cores:
     """Every held survivor gets the seed command."""
 
-    def change(before: Context, done: Context) -> Context:
+    def change(before: Context, result: Context) -> Context:
         reseed = before.model.record.reseed
         if reseed is None or reseed.stage is not ReseedStage.SEEDING or reseed.chosen is None:
-            return done
+            return result
         commands: list[Command] = []
-        for command in done.commands:
+        for command in result.commands:
             commands.append(command)
-            order = orders.decode(command.data) if isinstance(command, SendMessage) else None
-            if not isinstance(command, SendMessage) or not isinstance(order, orders.Seed):
+            decoded = orders.decode(command.data) if isinstance(command, SendMessage) else None
+            if not isinstance(command, SendMessage) or not isinstance(decoded, orders.Seed):
                 continue
             for member in voters(before.model.record):
                 task = member.tasks[-1] if member.tasks else None
-                if task is not None and task.id != order.task_id:
-                    other = orders.encode(evolve(order, task_id=task.id))
+                if task is not None and task.id != decoded.task_id:
+                    data = orders.encode(evolve(decoded, task_id=task.id))
                     commands.append(
-                        SendMessage(
-                            executor_id=task.executor_id, agent_id=task.agent_id, data=other
-                        )
+                        SendMessage(executor_id=task.executor_id, agent_id=task.agent_id, data=data)
                     )
-        return evolve(done, commands=tuple(commands))
+        return evolve(result, commands=tuple(commands))
 
-    return _then(change)
+    return _with_changed_reseed_plan(change)
 
 
 @planted("orders_are_on_record")
 def releases_others_before_the_seed_serves() -> Cores:
     """The other survivors are released as soon as the seed command is sent."""
 
-    def change(before: Context, done: Context) -> Context:
-        reseed, record = before.model.record.reseed, before.model.record
+    def change(before: Context, result: Context) -> Context:
+        reseed = before.model.record.reseed
+        record = before.model.record
         if reseed is None or reseed.stage is not ReseedStage.SEEDING:
-            return done
-        others = [m for m in record.members if m.name != reseed.seed and m.tasks]
-        return done.emit(
+            return result
+        others = [
+            member for member in record.members if member.name != reseed.seed and member.tasks
+        ]
+        return result.emit(
             *(
                 SendMessage(
                     executor_id=member.tasks[-1].executor_id,
@@ -319,16 +344,16 @@ def releases_others_before_the_seed_serves() -> Cores:
             )
         )
 
-    return _then(change)
+    return _with_changed_reseed_plan(change)
 
 
 @planted("the_best_is_the_seed", "losses_are_admitted")
 def takes_the_first_survivor() -> Cores:
     """The first survivor becomes the seed member, without a comparison of the survivors' logs."""
 
-    def lie(model: Model, _: float) -> Mapping[str, Any]:
+    def falsify(model: Model, _: float) -> Mapping[str, Any]:
         reports = {
-            i: evolve(
+            task_id: evolve(
                 report,
                 commit_index=0,
                 last_index=0,
@@ -336,26 +361,24 @@ def takes_the_first_survivor() -> Cores:
                 snapshot=report.snapshot
                 and evolve(report.snapshot, applied_index=0, revision=0, tail=None),
             )
-            for i, report in model.reports.items()
+            for task_id, report in model.reports.items()
         }
         return {"reports": reports}
 
-    return replacing(_believing(lie), seed_choice, _none_newer=lambda *_: Granted())
+    return replacing(_with_false_model(falsify), seed_choice, _none_newer=lambda *_: Granted())
 
 
 @planted("attempts_have_their_own_generations")
 def reuses_the_generation() -> Cores:
     """The next seed after a failed one is tried in the same generation."""
-    return _believing_of_the_record(
-        lambda model, _: {"attempted_generation": model.record.generation}
-    )
+    return _with_false_record(lambda model, _: {"attempted_generation": model.record.generation})
 
 
 @planted("announced_when_verified")
 def announces_before_it_is_verified() -> Cores:
     """A seed member is announced as soon as it responds, before it has committed anything."""
 
-    def lie(model: Model, now: float) -> Mapping[str, Any]:
+    def falsify(model: Model, now: float) -> Mapping[str, Any]:
         reseed = model.record.reseed
         if reseed is None or reseed.stage is not ReseedStage.SEEDING:
             return {}
@@ -363,31 +386,35 @@ def announces_before_it_is_verified() -> Cores:
             "write_probe": evolve(model.write_probe, committed_via=reseed.seed, committed_at=now)
         }
 
-    return _believing(lie)
+    return _with_false_model(falsify)
 
 
 @planted("reseeds_are_told")
 def does_not_tell_of_it() -> Cores:
     """The record omits a successful reseed and the writes that may be missing."""
 
-    def change(before: Context, done: Context) -> Context:
-        told = before.model.record.reseeds
-        return done if done.model.record.reseeds == told else done.update_record(reseeds=told)
+    def change(before: Context, result: Context) -> Context:
+        history = before.model.record.reseeds
+        return (
+            result
+            if result.model.record.reseeds == history
+            else result.update_record(reseeds=history)
+        )
 
-    return _then(change)
+    return _with_changed_reseed_plan(change)
 
 
 # Executors
 
 
-def _letting_out(change: Callable[[ExecutorModel, Command], Command]) -> Cores:
-    """Executors whose commands are changed on their way out."""
+def _with_executor_command_filter(change: Callable[[ExecutorModel, Command], Command]) -> Cores:
+    """Return controllers that apply `change` to each command of an executor."""
     cores = executor_with()
 
     def step(model: ExecutorModel, event: Event, now: float) -> Step[ExecutorModel, ExecutorRecord]:
-        done = cores.executor_step(model, event, now)
-        commands = tuple(change(done.model, command) for command in done.commands)
-        return evolve(done, commands=commands)
+        result = cores.executor_step(model, event, now)
+        commands = tuple(change(result.model, command) for command in result.commands)
+        return evolve(result, commands=commands)
 
     return evolve(real_cores(), executor_start=cores.executor_start, executor_step=step)
 
@@ -401,7 +428,7 @@ def measures_the_data_itself() -> Cores:
             return evolve(command, copy_directory=command.data_directory)
         return command
 
-    return _letting_out(change)
+    return _with_executor_command_filter(change)
 
 
 @planted("only_copies_are_forced")
@@ -413,7 +440,7 @@ def seeds_with_force() -> Cores:
             return evolve(command, arguments=(*command.arguments, "--force-new-cluster"))
         return command
 
-    return _letting_out(change)
+    return _with_executor_command_filter(change)
 
 
 @planted("what_is_set_aside_is_kept")
@@ -425,7 +452,7 @@ def clears_away_what_was_set_aside() -> Cores:
             return evolve(command, aside=command.failed, remove=(command.aside,))
         return command
 
-    return _letting_out(change)
+    return _with_executor_command_filter(change)
 
 
 @planted("the_held_stay_down")

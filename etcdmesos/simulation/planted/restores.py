@@ -1,4 +1,4 @@
-"""Planted bugs in restoring: when it begins, from what, and what is left if nothing comes of it."""
+"""Planted bugs in restoring a cluster, and in taking and deleting backups."""
 
 from __future__ import annotations
 
@@ -28,34 +28,42 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import Action, planned_by, planted, scheduler_with
 
 
-def _changing(name: str, change: Callable[[Context, Context], Context]) -> Cores:
-    """Cores in which what an action came to is changed, if it had to do with a restore."""
+def _with_changed_result(name: str, change: Callable[[Context, Context], Context]) -> Cores:
+    """Return controllers that apply `change(before, result)` when action `name` edits the
+    record."""
 
-    def act(context: Context) -> Context:
-        done = ACTIONS[name](context)
-        return done if done.model.record is context.model.record else change(context, done)
+    def action(context: Context) -> Context:
+        result = ACTIONS[name](context)
+        return result if result.model.record is context.model.record else change(context, result)
 
-    return scheduler_with(actions={name: act})
+    return scheduler_with(actions={name: action})
 
 
-def _believing(lies: dict[str, Any], *names: str, at: Callable[[Restore | None], bool]) -> Cores:
-    """Cores in which these actions go by a record that says so, while the restore on it is such."""
+def _with_false_record(
+    overrides: dict[str, Any], *names: str, at: Callable[[Restore | None], bool]
+) -> Cores:
+    """Return controllers whose actions `names` see a record with `overrides` applied.
 
-    def lying(name: str) -> Action:
-        def act(context: Context) -> Context:
-            truth = context.model.record
-            if not at(truth.restore):
+    This happens only while `at` returns True for the record's restore.
+    """
+
+    def wrap_action(name: str) -> Action:
+        def action(context: Context) -> Context:
+            real_record = context.model.record
+            if not at(real_record.restore):
                 return ACTIONS[name](context)
-            lied = evolve(truth, **lies)
-            done = ACTIONS[name](context.update(record=lied))
-            return done.update(record=truth) if done.model.record is lied else done
+            false_record = evolve(real_record, **overrides)
+            result = ACTIONS[name](context.update(record=false_record))
+            return (
+                result.update(record=real_record) if result.model.record is false_record else result
+            )
 
-        return act
+        return action
 
-    return scheduler_with(actions={name: lying(name) for name in names})
+    return scheduler_with(actions={name: wrap_action(name) for name in names})
 
 
-def _given_up(restore: Restore | None) -> bool:
+def _has_failed(restore: Restore | None) -> bool:
     return restore is not None and restore.stage is RestoreStage.FAILED
 
 
@@ -63,16 +71,19 @@ def _given_up(restore: Restore | None) -> bool:
 def restores_though_members_live() -> Cores:
     """A requested restore starts without checking for running members that have newer data."""
 
-    def act(context: Context) -> Context:
-        event, model = context.event, context.model
-        ours = isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
-        if not ours or not restore_request_blocker(model):
+    def action(context: Context) -> Context:
+        event = context.event
+        model = context.model
+        can_start = (
+            isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
+        )
+        if not can_start or not restore_request_blocker(model):
             return ACTIONS["handle_restore"](context)
         return begin_restore(
             context, Source(), "the operator ordered it", older=False, by_operator=True
         )
 
-    return scheduler_with(actions={"handle_restore": act})
+    return scheduler_with(actions={"handle_restore": action})
 
 
 @planted("the_living_are_set_back_when_asked")
@@ -80,13 +91,14 @@ def takes_the_last_backup_for_a_new_one() -> Cores:
     """No undo backup is taken before a restore over the running cluster if an older backup exists.
     The writes since that backup are lost."""
 
-    def act(context: Context) -> Context:
-        order, last = context.model.pending_rollback(), context.model.backups.last
-        if order is not None and order.point is not None and last is not None:
-            return stop_members(context, order.point, last.name)
+    def action(context: Context) -> Context:
+        rollback = context.model.pending_rollback()
+        last_backup = context.model.backups.last
+        if rollback is not None and rollback.point is not None and last_backup is not None:
+            return stop_members(context, rollback.point, last_backup.name)
         return ACTIONS["plan_rollback"](context)
 
-    return scheduler_with(actions={"plan_rollback": act})
+    return scheduler_with(actions={"plan_rollback": action})
 
 
 @planted("only_the_lost_are_restored")
@@ -94,111 +106,129 @@ def forgets_how_they_ended() -> Cores:
     """A restore saves the lost members from an older record, in which the last of them had not
     exited yet."""
 
-    def change(_: Context, done: Context) -> Context:
+    def change(_: Context, result: Context) -> Context:
         alive = tuple(
             evolve(member, tasks=tuple(evolve(task, ended="") for task in member.tasks))
-            for member in done.model.record.lost_members
+            for member in result.model.record.lost_members
         )
-        return done.update_record(lost_members=alive)
+        return result.update_record(lost_members=alive)
 
-    return _changing("restore_if_lost", change)
+    return _with_changed_result("restore_if_lost", change)
 
 
 @planted("only_what_was_read_back_is_restored")
 def restores_what_nobody_read_back() -> Cores:
     """A backup is not verified again before it is restored."""
 
-    def act(context: Context) -> Context:
-        model, restore = context.model, context.model.record.restore
+    def action(context: Context) -> Context:
+        model = context.model
+        restore = context.model.record.restore
         catalogue = model.backups.catalogue
         if restore is None or restore.stage is not RestoreStage.CHOOSING or catalogue is None:
             return ACTIONS["plan_restore"](context)
         try:
-            made = known_backup(model, restore.source)
+            manifest = known_backup(model, restore.source)
         except (NoSuchBackup, DamagedBackup):
             return ACTIONS["plan_restore"](context)
-        assert made is not None
-        return accept_backup(context, restore, point_of(made))
+        assert manifest is not None
+        return accept_backup(context, restore, point_of(manifest))
 
-    return scheduler_with(actions={"plan_restore": act})
+    return scheduler_with(actions={"plan_restore": action})
 
 
 @planted("older_ones_are_allowed")
 def takes_the_one_before_unasked() -> Cores:
     """If the newest backup is damaged, the previous one is restored without permission."""
 
-    def act(context: Context) -> Context:
+    def action(context: Context) -> Context:
         restore = context.model.record.restore
         if restore is None:
             return ACTIONS["handle_backup_damaged"](context)
-        done = ACTIONS["handle_backup_damaged"](
+        result = ACTIONS["handle_backup_damaged"](
             context.update_record(restore=evolve(restore, older=True))
         )
-        made = done.model.record.restore
-        return done.update_record(restore=made and evolve(made, older=restore.older))
+        new_restore = result.model.record.restore
+        return result.update_record(
+            restore=new_restore and evolve(new_restore, older=restore.older)
+        )
 
-    return scheduler_with(actions={"handle_backup_damaged": act})
+    return scheduler_with(actions={"handle_backup_damaged": action})
 
 
 @planted("attempts_to_restore_are_new")
 def keeps_the_generation_of_the_lost() -> Cores:
     """A restored cluster keeps the generation and token of the lost cluster."""
 
-    def act(context: Context) -> Context:
+    def action(context: Context) -> Context:
         record = context.model.record
         launching = record.restore is not None and record.restore.stage is RestoreStage.LAUNCHING
         if not launching or not record.generation:
             return ACTIONS["plan_restore"](context)
-        before = record.generation - 1
-        lied = evolve(record, generation=before, attempted_generation=before)
-        done = ACTIONS["plan_restore"](context.update(record=lied))
-        if done.model.record is lied:
-            return done.update(record=record)
-        return done.update_record(generation=record.generation)
+        previous_generation = record.generation - 1
+        false_record = evolve(
+            record, generation=previous_generation, attempted_generation=previous_generation
+        )
+        result = ACTIONS["plan_restore"](context.update(record=false_record))
+        if result.model.record is false_record:
+            return result.update(record=record)
+        return result.update_record(generation=record.generation)
 
-    return scheduler_with(actions={"plan_restore": act})
+    return scheduler_with(actions={"plan_restore": action})
 
 
 @planted("orders_are_on_record")
 def seeds_before_it_is_on_record() -> Cores:
     """The restore command is sent as soon as the backup is fetched, before that step is saved."""
 
-    def change(before: Context, done: Context) -> Context:
-        was, now, model = before.model.record.restore, done.model.record.restore, done.model
-        fetched = was is not None and was.stage is RestoreStage.FETCHING
-        if not fetched or now is None or now.stage is not RestoreStage.SEEDING or now.point is None:
-            return done
+    def change(before: Context, result: Context) -> Context:
+        previous = before.model.record.restore
+        restore = result.model.record.restore
+        model = result.model
+        fetched = previous is not None and previous.stage is RestoreStage.FETCHING
+        if (
+            not fetched
+            or restore is None
+            or restore.stage is not RestoreStage.SEEDING
+            or restore.point is None
+        ):
+            return result
         task = model.record.members[0].tasks[-1]
-        order = seed_command(model, model.record.members[0], now.point.sha256, now.bump, done.now)
-        assert order is not None
-        data = orders.encode(order)
-        return done.update_record(restore=was).emit(
+        command = seed_command(
+            model, model.record.members[0], restore.point.sha256, restore.bump, result.now
+        )
+        assert command is not None
+        data = orders.encode(command)
+        return result.update_record(restore=previous).emit(
             SendMessage(executor_id=task.executor_id, agent_id=task.agent_id, data=data)
         )
 
-    return _changing("plan_restore", change)
+    return _with_changed_result("plan_restore", change)
 
 
 @planted("revisions_never_go_back")
 def does_not_raise_revisions() -> Cores:
     """Revisions continue from the backup's revision, although the restore tool can raise them."""
 
-    def change(_: Context, done: Context) -> Context:
-        restore = done.model.record.restore
-        return done.update_record(restore=restore and evolve(restore, bump=0))
+    def change(_: Context, result: Context) -> Context:
+        restore = result.model.record.restore
+        return result.update_record(restore=restore and evolve(restore, bump=0))
 
-    return _changing("handle_backup_checked", change)
+    return _with_changed_result("handle_backup_checked", change)
 
 
 @planted("restores_are_told")
 def does_not_tell_what_is_missing() -> Cores:
     """The record omits a successful restore and the writes that may be missing."""
 
-    def change(before: Context, done: Context) -> Context:
-        told = before.model.record.restores
-        return done if done.model.record.restores == told else done.update_record(restores=told)
+    def change(before: Context, result: Context) -> Context:
+        history = before.model.record.restores
+        return (
+            result
+            if result.model.record.restores == history
+            else result.update_record(restores=history)
+        )
 
-    return _changing("plan_restore", change)
+    return _with_changed_result("plan_restore", change)
 
 
 @planted("failed_restores_change_nothing")
@@ -206,30 +236,30 @@ def forgets_who_was_lost() -> Cores:
     """When a backup turns out to be damaged, the scheduler forgets where the lost members' data
     is."""
 
-    def change(_: Context, done: Context) -> Context:
-        given_up = _given_up(done.model.record.restore)
-        return done.update_record(members=()) if given_up else done
+    def change(_: Context, result: Context) -> Context:
+        failed = _has_failed(result.model.record.restore)
+        return result.update_record(members=()) if failed else result
 
-    return _changing("handle_backup_damaged", change)
+    return _with_changed_result("handle_backup_damaged", change)
 
 
 @planted("restores_are_wanted", "it_ends_well")
 def restores_again_and_again() -> Cores:
     """An abandoned restore is retried forever, because the cluster is still lost."""
-    return _believing({"restore": None}, "restore_if_lost", at=_given_up)
+    return _with_false_record({"restore": None}, "restore_if_lost", at=_has_failed)
 
 
 @planted("nothing_begins_empty")
 def begins_empty_when_nothing_comes_of_it() -> Cores:
     """A new cluster starts empty if its backup turns out to be damaged."""
-    return _believing({"restore": None}, "plan_bootstrap", "plan_offers", at=_given_up)
+    return _with_false_record({"restore": None}, "plan_bootstrap", "plan_offers", at=_has_failed)
 
 
-# Planted bugs in backups: of whom they are taken, how many at once, what goes, and what waits.
+# Planted bugs in backups: their source, their scheduling and their retention.
 
 
 LONG_AGO = 1e6
-"""Seconds, in which every backup has grown old."""
+"""This is enough time to make every backup old."""
 
 
 @planted("backups_are_of_voters", "only_the_sound_count")
@@ -237,15 +267,17 @@ def backs_up_whoever_came_last() -> Cores:
     """Backups are taken from the newest member, even if it is a learner or lags behind."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_backups"](context)
-        run = done.model.backups.run
-        if run is None or not any(isinstance(x, PrepareUpload) for x in done.commands):
-            return done
-        members = [m for m in done.model.record.members if m.tasks]
+        result = ACTIONS["plan_backups"](context)
+        run = result.model.backups.run
+        if run is None or not any(
+            isinstance(command, PrepareUpload) for command in result.commands
+        ):
+            return result
+        members = [member for member in result.model.record.members if member.tasks]
         wrong = evolve(
             run, member=members[-1].name, task_id=members[-1].tasks[-1].id, min_revision=0
         )
-        return done.update(backups=evolve(done.model.backups, run=wrong))
+        return result.update(backups=evolve(result.model.backups, run=wrong))
 
     return scheduler_with(actions={"plan_backups": plan})
 
@@ -270,13 +302,13 @@ def forgets_the_one_under_way() -> Cores:
     return scheduler_with(actions={"plan_backups": plan})
 
 
-def _as_read(context: Context, catalogue: Catalogue) -> Context:
-    """The plan, from a catalogue that is not the one that was read."""
+def _plan_retention_with(context: Context, catalogue: Catalogue) -> Context:
+    """Run the action `plan_backup_retention` with `catalogue` in place of the real one."""
     view = context.model.backups
     misread = context.update(backups=evolve(view, catalogue=catalogue))
-    done = ACTIONS["plan_backup_retention"](misread)
-    kept = evolve(done.model.backups, catalogue=view.catalogue)
-    return done.update(backups=kept)
+    result = ACTIONS["plan_backup_retention"](misread)
+    kept = evolve(result.model.backups, catalogue=view.catalogue)
+    return result.update(backups=kept)
 
 
 @planted("old_ones_go_after_newer_ones_count")
@@ -284,14 +316,15 @@ def makes_room_for_the_next_one() -> Cores:
     """The newest backup is deleted as soon as the next one is uploaded, before it is verified."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_backups"](context)
-        view, ours = done.model.backups, origin_of(done.model.record.framework_id)
-        known = view.catalogue.backups if view.catalogue is not None else ()
-        names = [manifest.name for manifest in known if origin_in(manifest.name) == ours]
-        sent = view.run is not None and view.run.stage is BackupStage.VERIFYING
-        if not names or not sent or done.model.under_way(DeleteBackup):
-            return done
-        return done.ask(DeleteBackup(name=names[0]))
+        result = ACTIONS["plan_backups"](context)
+        view = result.model.backups
+        own_origin = origin_of(result.model.record.framework_id)
+        manifests = view.catalogue.backups if view.catalogue is not None else ()
+        names = [manifest.name for manifest in manifests if origin_in(manifest.name) == own_origin]
+        uploaded = view.run is not None and view.run.stage is BackupStage.VERIFYING
+        if not names or not uploaded or result.model.under_way(DeleteBackup):
+            return result
+        return result.ask(DeleteBackup(name=names[0]))
 
     return scheduler_with(actions={"plan_backups": plan})
 
@@ -304,7 +337,9 @@ def an_hour_is_a_second() -> Cores:
         catalogue = context.model.backups.catalogue
         if catalogue is None:
             return context
-        return _as_read(context, evolve(catalogue, read_at=catalogue.read_at + LONG_AGO))
+        return _plan_retention_with(
+            context, evolve(catalogue, read_at=catalogue.read_at + LONG_AGO)
+        )
 
     return scheduler_with(actions={"plan_backup_retention": plan})
 
@@ -314,15 +349,16 @@ def everything_there_is_ours() -> Cores:
     """Retention checks only the cluster's name, so it also deletes another framework's backups."""
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_backups"](context)
-        view, keep = done.model.backups, context.model.settings.backups
-        busy = view.run is not None or done.model.under_way(ReadCatalogue, DeleteBackup)
+        result = ACTIONS["plan_backups"](context)
+        view = result.model.backups
+        settings = context.model.settings.backups
+        busy = view.run is not None or result.model.under_way(ReadCatalogue, DeleteBackup)
         if view.catalogue is None or busy:
-            return done
-        if keep is None or len(view.catalogue.backups) < 2:
-            return done
+            return result
+        if settings is None or len(view.catalogue.backups) < 2:
+            return result
         oldest = view.catalogue.backups[-1]
-        return done.ask(DeleteBackup(name=oldest.name))
+        return result.ask(DeleteBackup(name=oldest.name))
 
     return scheduler_with(actions={"plan_backups": plan})
 
@@ -344,11 +380,11 @@ def gives_backups_up() -> Cores:
     """After a backup fails, the retry delay doubles without a limit."""
 
     def plan(context: Context) -> Context:
-        before = context.model.backups.failures
-        done = ACTIONS["plan_backups"](context)
-        view = done.model.backups
-        if view.failures <= before or view.run is not None:
-            return done
-        return done.update(backups=evolve(view, due_at=context.now + LONG_AGO))
+        earlier_failures = context.model.backups.failures
+        result = ACTIONS["plan_backups"](context)
+        view = result.model.backups
+        if view.failures <= earlier_failures or view.run is not None:
+            return result
+        return result.update(backups=evolve(view, due_at=context.now + LONG_AGO))
 
     return scheduler_with(actions={"plan_backups": plan})

@@ -22,11 +22,11 @@ def looks_only_once() -> Cores:
 def releases_the_declared_dead() -> Cores:
     """The volume of a member that was declared dead is destroyed unread when it returns."""
 
-    def drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
-        declared = act.leftover.task.ended == TaskState.GONE_BY_OPERATOR.value
-        return Granted() if declared else leftovers.may_drop(model, act, now)
+    def may_drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
+        declared_dead = act.leftover.task.ended == TaskState.GONE_BY_OPERATOR.value
+        return Granted() if declared_dead else leftovers.may_drop(model, act, now)
 
-    return gate_with({acts.DropLeftover: drop})
+    return gate_with({acts.DropLeftover: may_drop})
 
 
 @planted("it_ends_well")

@@ -1,4 +1,4 @@
-"""Planted bugs about what the backup target is asked, and how its answer is read."""
+"""Planted bugs that skip or misread the list of backups on the target."""
 
 from __future__ import annotations
 
