@@ -1,1 +1,1 @@
-"""The admin interface: pages, JSON and metrics for operators, and what they ask for."""
+"""The admin interface: serves the dashboard, JSON and metrics, and accepts operators' commands."""

@@ -28,7 +28,7 @@ log = get_logger(__name__)
 
 
 PIECE = 32 * 1024
-"""Bytes, more or less: so much is written anew for one event."""
+"""The approximate size of a full piece.  The open piece is rewritten for each new event."""
 
 
 MOST = 1024 * 1024
@@ -39,7 +39,7 @@ LONGEST = timedelta(days=31)
 
 
 PAUSE = 1.0
-"""Seconds between two writings."""
+"""Seconds between two writes."""
 
 
 COUNTS_PAUSE = 60.0
@@ -57,7 +57,7 @@ _NEVER = datetime.min.replace(tzinfo=UTC)
 
 
 _PIECE_NAME = re.compile("[0-9]+-[0-9a-f]+")
-"""What else is there is not ours."""
+"""Names in the store that do not match this pattern are not pieces."""
 
 
 @frozen
@@ -75,86 +75,93 @@ class _Piece:
 
 
 class KeptEvents:
-    """What is kept of one EventLog.  `keep` does the work; it is called by one thread."""
+    """The stored copy of one EventLog.  Only one thread may call `save`."""
 
     def __init__(self, events: EventLog, store: HistoryStore) -> None:
         self._events = events
         self._store = store
-        self._place = 0
+        self._position = 0
         self._pieces: dict[str, _Piece] | None = None
-        """By name, in their order; None before they were read."""
-        self._open = ""
+        """The pieces by name, oldest first, or None before they are loaded."""
+        self._open_piece = ""
         """The piece that is being written."""
         self._lines: dict[int, bytes] = {}
-        """Those of the open piece, by the id of their event.  Another scheduler's are under 0."""
+        """The open piece's lines by event ID.  Lines copied from another scheduler are under 0."""
         self._unwritten = False
-        self._last = _NEVER
-        self._continued = ""
-        """The piece of another scheduler whose lines are in ours."""
+        self._last_event_time = _NEVER
+        self._continued_piece = ""
+        """Another scheduler's piece, whose lines were copied into the open piece."""
 
     def keep(self, *, counts: bool = True) -> None:
-        """Recall what was kept before, the first time; write what is new.  Without `counts`,
-        repeats alone cause no write.  Raises StoreUnavailable, and goes on from there the next
-        time."""
-        if self._pieces is None:
-            self._recall()
-        news, place = self._events.news(self._place)
-        ours = [entry for entry in news if entry.origin == self._events.origin]
-        if counts or any(entry.place > self._place for entry in ours):
-            for entry in sorted(ours, key=lambda entry: entry.changed):
-                if sum(map(len, self._lines.values())) > PIECE:
-                    self._write()
-                    self._begin()
-                self._lines[entry.id] = _line(entry)
-                self._last, self._place, self._unwritten = entry.last_time, entry.changed, True
-            self._place = place
-        if self._unwritten:
-            self._write()
-            self._tidy()
+        """Write this scheduler's new events.  The first call also loads the stored history.
 
-    def _recall(self) -> None:
+        Without `counts`, repeats alone cause no write.  Raises StoreUnavailable, and the next call
+        then continues where this one failed.
+        """
+        if self._pieces is None:
+            self._load()
+        changes, position = self._events.news(self._position)
+        own_entries = [entry for entry in changes if entry.origin == self._events.origin]
+        if counts or any(entry.place > self._position for entry in own_entries):
+            for entry in sorted(own_entries, key=lambda entry: entry.changed):
+                if sum(map(len, self._lines.values())) > PIECE:
+                    self._write_open_piece()
+                    self._start_new_piece()
+                self._lines[entry.id] = _encode_entry(entry)
+                self._last_event_time = entry.last_time
+                self._position = entry.changed
+                self._unwritten = True
+            self._position = position
+        if self._unwritten:
+            self._write_open_piece()
+            self._evict()
+
+    def _load(self) -> None:
+        """Load all pieces into the event log, and continue the last piece if it is not full."""
         pieces: dict[str, _Piece] = {}
         entries: list[Entry] = []
         data = b""
         for name in filter(_PIECE_NAME.fullmatch, self._store.names()):
             data = self._store.read(name)
-            found = list(_entries(data))
-            entries += found
-            pieces[name] = _Piece.of(data, found)
+            piece_entries = list(_decode_entries(data))
+            entries += piece_entries
+            pieces[name] = _Piece.of(data, piece_entries)
         self._pieces = pieces
-        self._begin()
+        self._start_new_piece()
         if pieces and len(data) < PIECE:
-            self._continued = list(pieces)[-1]
+            self._continued_piece = list(pieces)[-1]
             self._lines = {0: b"".join(line + b"\n" for line in data.splitlines())}
         self._events.recall(entries)
 
-    def _begin(self) -> None:
-        """Another piece, whose name comes after all others."""
+    def _start_new_piece(self) -> None:
+        """Open an empty piece, whose name sorts after all others."""
         assert self._pieces is not None
         number = max((int(name.partition("-")[0]) for name in self._pieces), default=0) + 1
-        self._open, self._lines = f"{number:08}-{self._events.origin}", {}
+        self._open_piece = f"{number:08}-{self._events.origin}"
+        self._lines = {}
 
-    def _write(self) -> None:
+    def _write_open_piece(self) -> None:
         assert self._pieces is not None
         data = b"".join(self._lines.values())
-        self._store.write(self._open, data)
-        self._pieces[self._open], self._unwritten = _Piece(len(data), self._last, False), False
-        if self._continued:
-            self._remove(self._continued)
-            self._continued = ""
+        self._store.write(self._open_piece, data)
+        self._pieces[self._open_piece] = _Piece(len(data), self._last_event_time, False)
+        self._unwritten = False
+        if self._continued_piece:
+            self._remove(self._continued_piece)
+            self._continued_piece = ""
 
-    def _tidy(self) -> None:
+    def _evict(self) -> None:
         """Remove pieces that are too old, and evict the oldest events if there are too many."""
         pieces = self._pieces
         assert pieces is not None
         for name, piece in list(pieces.items()):
-            if name != self._open and self._last - piece.last > LONGEST:
+            if name != self._open_piece and self._last_event_time - piece.last > LONGEST:
                 self._remove(name)
         while len(pieces) > 1 and sum(piece.size for piece in pieces.values()) > MOST:
             names = list(pieces)
             spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
             oldest = names[len(spared)]  # the open piece is the last, and is never spared
-            if oldest == self._open or sum(pieces[name].size for name in spared) > MOST // 2:
+            if oldest == self._open_piece or sum(pieces[name].size for name in spared) > MOST // 2:
                 self._remove(names[0])
             elif spared and pieces[spared[-1]].size < PIECE:
                 self._keep_commands(spared[-1], oldest)
@@ -164,10 +171,10 @@ class KeptEvents:
     def _keep_commands(self, *names: str) -> None:
         """Replace these pieces with one that has only their operators' commands."""
         assert self._pieces is not None
-        stored = (entry for name in names for entry in _entries(self._store.read(name)))
+        stored = (entry for name in names for entry in _decode_entries(self._store.read(name)))
         commands = [entry for entry in stored if entry.is_command]
         if commands:
-            data = b"".join(map(_line, commands))
+            data = b"".join(map(_encode_entry, commands))
             self._store.write(names[0], data)
             self._pieces[names[0]] = _Piece.of(data, commands)
         for name in names[1:] if commands else names:
@@ -179,12 +186,12 @@ class KeptEvents:
         del self._pieces[name]
 
 
-def _line(entry: Entry) -> bytes:
+def _encode_entry(entry: Entry) -> bytes:
     return json.dumps(entry.shown()).encode() + b"\n"
 
 
-def _entries(data: bytes) -> Iterator[Entry]:
-    """The events in a piece, but for lines that another version wrote, or nobody."""
+def _decode_entries(data: bytes) -> Iterator[Entry]:
+    """Yield the events in a piece.  Skip lines that are damaged or in an unknown format."""
     for line in data.splitlines():
         try:
             yield Entry.of(json.loads(line))
@@ -193,7 +200,7 @@ def _entries(data: bytes) -> Iterator[Entry]:
 
 
 class EventKeeper:
-    """Keeps events on a thread, from `begin` to `close`.  A store that fails is tried again."""
+    """Saves events on a thread, from `start` until `close`, and retries if the store fails."""
 
     def __init__(self, events: EventLog, store: HistoryStore) -> None:
         self._events = events
@@ -202,42 +209,43 @@ class EventKeeper:
         self._thread: threading.Thread | None = None
 
     def begin(self) -> None:
-        """This scheduler leads: from now on keep what it notes, and has noted.  Returns at once."""
+        """Start saving past and future events when this scheduler becomes active.  Never blocks."""
         if self._thread is None:
-            kept = KeptEvents(self._events, self._store)
+            stored = KeptEvents(self._events, self._store)
             self._thread = threading.Thread(
-                target=self._run, args=(kept,), name="event-keeper", daemon=True
+                target=self._run, args=(stored,), name="event-keeper", daemon=True
             )
             self._thread.start()
 
     def close(self) -> None:
-        """Write what is left.  2 s at the very most."""
+        """Write the unsaved events, and stop.  Waits at most 2 s."""
         self._closed.set()
         if self._thread is not None:
             self._thread.join(_CLOSE_SECONDS)
 
     def dissolve(self) -> None:
-        """After `close`, when the cluster has ended: remove all that is kept."""
+        """Delete the stored history.  Call this after `close`, once the cluster is removed."""
         try:
             self._store.dissolve()
         except StoreUnavailable as error:
             log.warning("the history could not be deleted", extra={"reason": str(error)})
 
-    def _run(self, kept: KeptEvents) -> None:
-        trouble = ""
-        closing, counts_due = False, 0.0
+    def _run(self, stored: KeptEvents) -> None:
+        last_error = ""
+        closing = False
+        counts_due = 0.0
         while not closing:
-            closing = self._closed.is_set()  # once more, for what came last
+            closing = self._closed.is_set()  # if so, save one last time
             if counts := closing or time.monotonic() >= counts_due:
                 counts_due = time.monotonic() + COUNTS_PAUSE
             try:
-                kept.keep(counts=counts)
-                trouble = ""
+                stored.keep(counts=counts)
+                last_error = ""
             except StoreUnavailable as error:
-                if not trouble:
+                if not last_error:
                     log.warning("events cannot be stored", extra={"reason": str(error)})
-                trouble = str(error)
+                last_error = str(error)
             except Exception:
                 log.exception("events are no longer stored because of an internal error")
                 return
-            self._closed.wait(AGAIN if trouble else PAUSE)
+            self._closed.wait(AGAIN if last_error else PAUSE)

@@ -1,7 +1,7 @@
-"""The last happenings with the time of day, for GET /v1/events: those that this scheduler noted,
-and those that were kept when it began to lead.
+"""Keeps the recent events with their timestamps in memory, for GET /v1/events.
 
-What counts as one is decided in `etcdmesos.cluster.status`.
+It has this scheduler's events, and those loaded from the store when the scheduler became active.
+`etcdmesos.cluster.status` decides what counts as an event.
 """
 
 from __future__ import annotations
@@ -26,45 +26,45 @@ KEPT = 5000
 SAID_AGAIN = 600.0
 """Seconds after which an event that keeps repeating is logged again."""
 REPEATS_WITHIN = 3600.0
-"""Seconds.  An event that recurs after a longer pause gets a new entry."""
+"""An event that recurs after a longer pause than this gets a new entry."""
 FLAPS = 5
-"""Entries for an event that alternates with others.  Further occurrences are only counted."""
+"""An event that alternates with others gets this many entries, and is then only counted."""
 SERIES = 200
-"""Different events that are watched for repeats at one time."""
+"""The number of different events that are watched for repeats at one time."""
 
-_SHOWN_ID = re.compile("([0-9a-f]{8})-([0-9]{1,18})")
+_GLOBAL_ID = re.compile("([0-9a-f]{8})-([0-9]{1,18})")
 
 
 @frozen(kw_only=True)
 class Entry:
-    """A happening, and when it was noted."""
+    """An event in the log, with its ID, its time and the number of its occurrences."""
 
     id: int
-    """Up by one from 1 in each scheduler's process."""
+    """A serial number, which starts at 1 in each scheduler process."""
     origin: str
-    """Tells the ids of one process from those of another."""
+    """The random ID of the scheduler process that logged the event."""
     time: datetime
     happening: HistoryEntry
     place: int = 0
-    """Up by one with each that came into this log, whoever noted it."""
+    """The log's position when this entry was added.  Each added or repeated event advances it."""
     count: int = 1
     last_time: datetime
-    """Of the last occurrence; `time` is that of the first."""
+    """The time of the last occurrence.  `time` is that of the first."""
     changed: int = 0
-    """The place of the last occurrence."""
+    """The log's position at the last occurrence."""
 
     @property
     def is_command(self) -> bool:
-        """Whether it is an operator's command, or the result of one."""
+        """Return whether this is an operator's command, or the result of one."""
         return self.happening.kind is HistoryKind.ORDER
 
     @property
     def shown_id(self) -> str:
-        """Its id in /v1, which is the same at all schedulers."""
+        """Return the entry's ID in /v1, which is the same on all schedulers."""
         return f"{self.origin}-{self.id}"
 
     def to_json(self) -> dict[str, Any]:
-        """As GET /events shows it; the time in UTC, ISO 8601."""
+        """Return the entry as GET /events shows it, with times in UTC and ISO 8601."""
         last_time = self.last_time.isoformat(timespec="milliseconds")
         return {
             "id": self.id,
@@ -78,35 +78,35 @@ class Entry:
         }
 
     def shown(self) -> dict[str, Any]:
-        """As /v1 shows it."""
+        """Return the entry as GET /v1/events shows it."""
         return {**self.to_json(), "id": self.shown_id}
 
     @classmethod
-    def of(cls, shown: Mapping[str, Any]) -> Entry:
-        """The one that was shown so.  Raises ValueError, KeyError and TypeError."""
-        origin, number = _parts(shown["id"])
-        happening = HistoryEntry(
-            kind=HistoryKind(shown["kind"]),
-            text=str(shown["text"]),
-            reason=str(shown["reason"]),
-            warning=bool(shown["warning"]),
-            about=dict(shown["about"]),
+    def of(cls, data: Mapping[str, Any]) -> Entry:
+        """Parse the output of `to_v1_json`.  Raises ValueError, KeyError and TypeError."""
+        origin, number = _parse_global_id(data["id"])
+        event = HistoryEntry(
+            kind=HistoryKind(data["kind"]),
+            text=str(data["text"]),
+            reason=str(data["reason"]),
+            warning=bool(data["warning"]),
+            about=dict(data["about"]),
         )
         return cls(
             id=number,
             origin=origin,
-            time=datetime.fromisoformat(shown["time"]).astimezone(UTC),
-            happening=happening,
-            count=int(shown.get("count", 1)),
-            last_time=datetime.fromisoformat(shown.get("last_time", shown["time"])).astimezone(UTC),
+            time=datetime.fromisoformat(data["time"]).astimezone(UTC),
+            happening=event,
+            count=int(data.get("count", 1)),
+            last_time=datetime.fromisoformat(data.get("last_time", data["time"])).astimezone(UTC),
         )
 
 
-def _parts(shown_id: str) -> tuple[str, int]:
-    found = _SHOWN_ID.fullmatch(shown_id)
-    if found is None:
-        raise ValueError(f"{shown_id[:40]!r} is not the id of an event")
-    return found[1], int(found[2])
+def _parse_global_id(global_id: str) -> tuple[str, int]:
+    match = _GLOBAL_ID.fullmatch(global_id)
+    if match is None:
+        raise ValueError(f"{global_id[:40]!r} is not the id of an event")
+    return match[1], int(match[2])
 
 
 @define(kw_only=True)
@@ -114,7 +114,7 @@ class _Series:
     """The recent occurrences of one event."""
 
     shown_id: str
-    """Of its newest entry."""
+    """The ID of the event's newest entry."""
     entries: int
     seen: float
     logged: float
@@ -122,40 +122,42 @@ class _Series:
 
 
 class EventLog:
-    """Safe to use from any thread."""
+    """A bounded, thread-safe log of events, which also tracks operators' unfinished requests."""
 
     def __init__(self) -> None:
         self.origin = secrets.token_hex(4)
         self._lock = threading.Condition()
         self._numbers = itertools.count(1)
-        self._newest = 0
-        """The place of what came in last."""
+        self._last_position = 0
+        """The position of the latest added or repeated event."""
         self._entries: dict[str, Entry] = {}
-        """By shown id, oldest first."""
+        """The entries by their global ID, oldest first."""
         self._orders: dict[str, Order] = {}
         self._counts: Counter[HistoryKind] = Counter()
         self._series: dict[tuple[HistoryKind, str, bool], _Series] = {}
-        """The least recently seen comes first."""
+        """The events that are watched for repeats.  The least recently seen comes first."""
 
-    def add(self, happening: HistoryEntry, now: float, at: datetime | None = None) -> bool:
-        """Note `happening`, at `now` on a clock that never goes back; whether it is worth a line.
+    def add(self, event: HistoryEntry, now: float, at: datetime | None = None) -> bool:
+        """Add `event`, and return whether it should also be written to the scheduler's log.
 
-        A repeated event is counted in the entry that it already has.  `at` is the time of day, by
-        default the present one.
+        A repeated event is counted in the entry that it already has.  `now` is a monotonic time.
+        `at` is the time of day, by default the current one.
         """
         at = at or datetime.now(UTC)
         with self._lock:
-            self._counts[happening.kind] += 1
-            self._update_series(happening, now)
-            key, place = (happening.kind, happening.text, happening.warning), self._next_place()
+            self._counts[event.kind] += 1
+            self._update_series(event, now)
+            key = (event.kind, event.text, event.warning)
+            position = self._next_position()
             # The timeline needs each event with `about` at its own time.
-            series = None if happening.about else self._series.pop(key, None)
+            series = None if event.about else self._series.pop(key, None)
             if series is not None and (not series.superseded or series.entries >= FLAPS):
                 entry = self._entries[series.shown_id]
                 self._entries[series.shown_id] = evolve(
-                    entry, count=entry.count + 1, last_time=at, changed=place
+                    entry, count=entry.count + 1, last_time=at, changed=position
                 )
-                series.seen, self._series[key] = now, series
+                series.seen = now
+                self._series[key] = series
                 if due := now - series.logged >= SAID_AGAIN:
                     series.logged = now
                 return due
@@ -163,58 +165,62 @@ class EventLog:
                 id=next(self._numbers),
                 origin=self.origin,
                 time=at,
-                happening=happening,
-                place=place,
+                happening=event,
+                place=position,
                 last_time=at,
-                changed=place,
+                changed=position,
             )
             self._entries[entry.shown_id] = entry
-            if not happening.about:
+            if not event.about:
                 entries = series.entries + 1 if series else 1
                 self._series[key] = _Series(
                     shown_id=entry.shown_id, entries=entries, seen=now, logged=now
                 )
-            self._follow(entry)
+            self._track_order(entry)
             self._evict()
             self._lock.notify_all()
             return True
 
-    def _update_series(self, happening: HistoryEntry, now: float) -> None:
-        """Forget the series that are over, and mark those that `happening` supersedes."""
+    def _update_series(self, event: HistoryEntry, now: float) -> None:
+        """Forget the series that are over, and mark those that `event` supersedes."""
         for key, series in list(self._series.items()):
             entry = self._entries.get(series.shown_id)
             if entry is None or now - series.seen > REPEATS_WITHIN or len(self._series) > SERIES:
                 del self._series[key]
-            elif happening != entry.happening and happening.supersedes(entry.happening):
+            elif event != entry.happening and event.supersedes(entry.happening):
                 series.superseded = True
 
     def _evict(self) -> None:
+        """Drop the oldest entries above KEPT.  Spare commands until they fill half."""
         while len(self._entries) > KEPT:
             older_half = itertools.islice(self._entries.values(), KEPT // 2 + 1)
             others = (entry.shown_id for entry in older_half if not entry.is_command)
             del self._entries[next(others, None) or next(iter(self._entries))]
 
-    def recall(self, kept: Iterable[Entry]) -> None:
-        """Take in what other schedulers noted, as far as it is not here yet.  Of several entries
-        with one id, the last has the current count."""
+    def recall(self, stored: Iterable[Entry]) -> None:
+        """Add the stored entries of other schedulers, unless this log already has them.
+
+        If several have the same ID, the last one has the current count.
+        """
         with self._lock:
-            new = {entry.shown_id: entry for entry in kept if entry.shown_id not in self._entries}
-            every = list(self._entries.values())
+            new = {entry.shown_id: entry for entry in stored if entry.shown_id not in self._entries}
+            entries = list(self._entries.values())
             for entry in new.values():
-                place = self._next_place()
-                every.append(evolve(entry, place=place, changed=place))
-            every.sort(key=lambda entry: (entry.time, entry.id))
-            self._entries = {entry.shown_id: entry for entry in every}
+                position = self._next_position()
+                entries.append(evolve(entry, place=position, changed=position))
+            entries.sort(key=lambda entry: (entry.time, entry.id))
+            self._entries = {entry.shown_id: entry for entry in entries}
             self._evict()
             self._orders.clear()
-            for entry in every:
-                self._follow(entry)
+            for entry in entries:
+                self._track_order(entry)
 
-    def _next_place(self) -> int:
-        self._newest += 1
-        return self._newest
+    def _next_position(self) -> int:
+        self._last_position += 1
+        return self._last_position
 
-    def _follow(self, entry: Entry) -> None:
+    def _track_order(self, entry: Entry) -> None:
+        """Update the unfinished requests if `entry` starts or ends an operator's request."""
         about = entry.happening.about
         if "ended" in about:
             self._orders.pop(str(about["ended"]), None)
@@ -222,7 +228,7 @@ class EventLog:
             self._orders[order.id] = order
 
     def orders(self) -> list[Order]:
-        """Those whose end has not been noted."""
+        """Return the operators' requests whose result has not been logged yet."""
         with self._lock:
             return list(self._orders.values())
 
@@ -256,28 +262,30 @@ class EventLog:
         return None
 
     def after(self, number: int) -> list[Entry]:
-        """Those of this process with a higher id than `number`, oldest first."""
+        """Return this process's entries with an ID above `number`, oldest first."""
         with self._lock:
             return [e for e in self._entries.values() if e.id > number and e.origin == self.origin]
 
-    def since(self, shown_id: str | None) -> tuple[list[Entry], int]:
-        """Those later than the one that was shown under this id, all if it is not known, oldest
-        first; and from where on to ask for `news`.  Raises ValueError if it is no id."""
-        wanted = None if shown_id is None else _parts(shown_id)
-        with self._lock:
-            every, newest = list(self._entries.values()), self._newest
-        at = next((n for n, e in enumerate(every, 1) if (e.origin, e.id) == wanted), 0)
-        return every[at:], newest
+    def since(self, global_id: str | None) -> tuple[list[Entry], int]:
+        """Return the entries after `global_id`, oldest first, and the position for `changes_since`.
 
-    def news(self, place: int) -> tuple[list[Entry], int]:
-        """What has come in or was repeated since `place`, oldest first, and from where on to ask
-        the next time."""
+        If the ID is None or unknown, return all entries.  Raises ValueError if it is malformed.
+        """
+        wanted = None if global_id is None else _parse_global_id(global_id)
         with self._lock:
-            if place == self._newest:  # as nearly always
-                return [], place
-            return [e for e in self._entries.values() if e.changed > place], self._newest
+            entries = list(self._entries.values())
+            newest = self._last_position
+        start = next((n for n, e in enumerate(entries, 1) if (e.origin, e.id) == wanted), 0)
+        return entries[start:], newest
+
+    def news(self, position: int) -> tuple[list[Entry], int]:
+        """Return the entries added or repeated after `position`, and the current position."""
+        with self._lock:
+            if position == self._last_position:  # the usual case
+                return [], position
+            return [e for e in self._entries.values() if e.changed > position], self._last_position
 
     def counts(self) -> Mapping[HistoryKind, int]:
-        """How many this process noted of each kind."""
+        """Return the number of events of each kind that this process has added."""
         with self._lock:
             return {kind: self._counts[kind] for kind in HistoryKind}

@@ -20,31 +20,33 @@ from etcdmesos.cluster.status.reseed import recovery_history_entry
 from etcdmesos.units import duration, iso, iso_ms
 
 Event = Mapping[str, Any]
-"""As /v1/events shows it."""
+"""An event in the JSON format of /v1/events."""
 
 _DOWN, _AT_RISK, _UNKNOWN = State.DOWN.value, State.AT_RISK.value, State.UNKNOWN.value
 
 
 def incidents(events: Sequence[Event], record: Record, now: float) -> list[dict[str, Any]]:
-    """The incidents in `events`, oldest first.  `now` is a Unix time."""
-    events = sorted([*events, *_unlogged(events, record)], key=_time)
-    found = [_incident(verdicts, events, now) for verdicts in _periods(events)]
-    _add_lost_writes(found, events)
-    return [{**one, "report": _report(one, record.cluster_name)} for one in found]
+    """Return the incidents in `events`, oldest first.  `now` is a Unix time."""
+    events = sorted([*events, *_unlogged_recoveries(events, record)], key=_time)
+    summaries = [_summarise_incident(verdicts, events, now) for verdicts in _periods(events)]
+    _add_lost_writes(summaries, events)
+    return [{**summary, "report": _report(summary, record.cluster_name)} for summary in summaries]
 
 
-def _unlogged(events: Sequence[Event], record: Record) -> Iterator[Event]:
-    """Reseeds and restores that only the record has, because their scheduler was killed before it
-    could store its last events."""
+def _unlogged_recoveries(events: Sequence[Event], record: Record) -> Iterator[Event]:
+    """Yield an event for each reseed or restore that is in the record, but not in `events`.
+
+    That happens if a scheduler is killed before it can store its last events.
+    """
     logged = {event["text"] for event in events}
-    for one in record.recoveries:
-        if (entry := recovery_history_entry(one)).text not in logged:
-            earliest = iso_ms(one.at - 0.5)  # the record rounds to whole seconds
+    for recovery in record.recoveries:
+        if (entry := recovery_history_entry(recovery)).text not in logged:
+            earliest = iso_ms(recovery.at - 0.5)  # the record rounds to whole seconds
             yield {**asdict(entry), "id": "", "kind": entry.kind.value, "time": earliest}
 
 
 def _periods(events: Sequence[Event]) -> Iterator[list[Event]]:
-    """The verdicts of each incident, including the one that ended it."""
+    """Yield the availability verdicts of each incident, including the one that ended it."""
     period: list[Event] = []
     for event in events:
         if event["kind"] != HistoryKind.AVAILABILITY.value:
@@ -58,68 +60,79 @@ def _periods(events: Sequence[Event]) -> Iterator[list[Event]]:
         yield period
 
 
-def _incident(verdicts: list[Event], events: Sequence[Event], now: float) -> dict[str, Any]:
-    start, over = min(map(_since, verdicts)), _ends_incident(verdicts[-1])
+def _summarise_incident(
+    verdicts: list[Event], events: Sequence[Event], now: float
+) -> dict[str, Any]:
+    """Return one incident as JSON, from its verdicts and the events during that period."""
+    start = min(map(_since, verdicts))
+    has_ended = _ends_incident(verdicts[-1])
     first = bisect_left(events, min(start, _time(verdicts[0])), key=_time)
-    last = bisect_right(events, _time(verdicts[-1]), key=_time) if over else len(events)
+    last = bisect_right(events, _time(verdicts[-1]), key=_time) if has_ended else len(events)
     during = events[first:last]
-    worst = next((one for one in verdicts if _state(one) == _DOWN), verdicts[0])
-    losses = [str(one["about"]["data"]) for one in during if "data" in one["about"]]
-    intact = "No data was lost." if over else "No data has been discarded so far."
+    worst = next((event for event in verdicts if _state(event) == _DOWN), verdicts[0])
+    losses = [str(event["about"]["data"]) for event in during if "data" in event["about"]]
+    intact = "No data was lost." if has_ended else "No data has been discarded so far."
     seconds, exact = _without_writes(verdicts, now)
     return {
         "id": verdicts[0]["id"],
         "severity": _state(worst),
         "cause": worst["about"].get("cause", ""),
         "started_at": iso(start),
-        "ended_at": iso(_since(verdicts[-1])) if over else "",
+        "ended_at": iso(_since(verdicts[-1])) if has_ended else "",
         "seconds_without_writes": round(seconds, 1),
         "exact": exact,
         "actions": [
-            {"time": iso(_time(one)), "text": one["about"].get("repair") or one["text"]}
-            for one in during
-            if one["about"].get("repair") or one["about"].get("accepted")
+            {"time": iso(_time(event)), "text": event["about"].get("repair") or event["text"]}
+            for event in during
+            if event["about"].get("repair") or event["about"].get("accepted")
         ],
         "data": "  ".join(losses) or intact,
-        "data_lost": any(one["warning"] for one in during if "data" in one["about"]),
-        "events": [one["id"] for one in during if one["id"]],
+        "data_lost": any(event["warning"] for event in during if "data" in event["about"]),
+        "events": [event["id"] for event in during if event["id"]],
     }
 
 
 def _without_writes(verdicts: list[Event], now: float) -> tuple[float, bool]:
-    """The seconds without writes, and whether a scheduler saw each outage end."""
-    seconds, exact = 0.0, True
+    """Return the seconds without writes, and whether a scheduler saw each outage end."""
+    seconds = 0.0
+    exact = True
     began: float | None = None
     for previous, event in zip([verdicts[0], *verdicts], verdicts, strict=False):
         if _state(event) == _DOWN and began is None:
             began = _since(event)
         elif _state(event) not in (_DOWN, _UNKNOWN) and began is not None:
             exact &= _state(previous) == _DOWN and _scheduler(previous) == _scheduler(event)
-            seconds, began = seconds + max(0.0, _since(event) - began), None
+            seconds += max(0.0, _since(event) - began)
+            began = None
     if began is None:
         return seconds, exact
     return seconds + max(0.0, now - began), exact and _state(verdicts[-1]) == _DOWN
 
 
-def _add_lost_writes(found: list[dict[str, Any]], events: Sequence[Event]) -> None:
-    """A former member may return days later, and show which writes were lost."""
+def _add_lost_writes(summaries: list[dict[str, Any]], events: Sequence[Event]) -> None:
+    """Append each report of lost writes to the last incident before it that lost data.
+
+    A former member may return days later, and show which writes were lost.
+    """
     for event in events:
         if event["reason"] == str(Code.WRITES_LOST):
-            earlier = (one for one in found if one["started_at"] <= iso(_time(event)))
-            for one in [one for one in earlier if one["data_lost"]][-1:]:
-                if event["text"] not in one["data"]:
-                    one["data"] += f"  {event['text']}."
+            earlier = (
+                incident for incident in summaries if incident["started_at"] <= iso(_time(event))
+            )
+            for incident in [incident for incident in earlier if incident["data_lost"]][-1:]:
+                if event["text"] not in incident["data"]:
+                    incident["data"] += f"  {event['text']}."
 
 
 def _report(incident: Mapping[str, Any], cluster: str) -> str:
-    """Markdown for a post-mortem."""
+    """Return the incident as Markdown for a post-mortem."""
     start, end = incident["started_at"], incident["ended_at"]
     ended = f"{end}, after {duration(_unix(end) - _unix(start))}" if end else "not over yet"
     outage = "none seen"
     if incident["severity"] == _DOWN:
         bound = "" if incident["exact"] else " at most (no scheduler saw the outage end)"
         outage = duration(incident["seconds_without_writes"]) + bound
-    actions = [f"  - {one['time']} {one['text']}" for one in incident["actions"]]
+    actions = [f"  - {action['time']} {action['text']}" for action in incident["actions"]]
     return "\n".join(
         [
             f"## Incident {incident['id']}: {cluster} {verdict_label(incident['severity'])}",

@@ -48,7 +48,10 @@ QUEUE_SECONDS = 10.0
 
 @frozen
 class LeasedKeys:
-    """Safe to use from any thread.  `user` and `identity` are the scheduler's, for etcd."""
+    """Reports how a restore would change the leased keys.  Safe to use from any thread.
+
+    `user` and `identity` are the scheduler's credentials for etcd.
+    """
 
     open_snapshots: Callable[[], Snapshots]
     user: EtcdUser | None
@@ -56,7 +59,7 @@ class LeasedKeys:
     _busy: threading.Lock = Factory(threading.Lock)
 
     def answer(self, model: Model, now: float, restore: Mapping[str, Any]) -> dict[str, Any]:
-        """The response for a restore with these parameters.  Raises Refused."""
+        """Return the comparison for a restore with these parameters, as JSON.  Raises Refused."""
         try:
             source = evolve(
                 parse_backup_source(model, restore["source"]), at=moment_in(restore["at"])
@@ -64,7 +67,7 @@ class LeasedKeys:
         except BadUsage as error:
             raise Refused(409, str(error)) from None
         check = evolve(rollback_check_command(model, source), trial=Trial.NONE)
-        keys = self._cluster(model, now)
+        keys = self._cluster_keys(model, now)
         if not self._busy.acquire(timeout=QUEUE_SECONDS):
             raise Refused(503, "another comparison is running: try again", {"Retry-After": "10"})
         try:
@@ -85,7 +88,7 @@ class LeasedKeys:
             "lines": [line for line in result["lines"] if line not in dry_run["lines"]],
         }
 
-    def _cluster(self, model: Model, now: float) -> Keys:
+    def _cluster_keys(self, model: Model, now: float) -> Keys:
         serving = assess(model, now).agreeing
         urls = [member.client_url for member in model.record.members if member.name in serving]
         if not urls:
@@ -95,27 +98,29 @@ class LeasedKeys:
     def _compare(
         self, check: CheckBackup, keys: Keys, users: Users, *, without_leased: bool
     ) -> dict[str, Any]:
+        """Fetch the backup, and describe how restoring it would change the cluster's leased
+        keys."""
         leases = ClusterLeases()
         with closing(self.open_snapshots()) as snapshots:
-            found = snapshots.check(check)
-            if isinstance(found, BackupDamaged):
-                raise Refused(409, describe_damage(found, living=True))
+            checked = snapshots.check(check)
+            if isinstance(checked, BackupDamaged):
+                raise Refused(409, describe_damage(checked, living=True))
             with (
-                snapshots.copy(found.point, check.seconds, check.room) as path,
+                snapshots.copy(checked.point, check.seconds, check.room) as path,
                 Database(path) as database,
             ):
-                cluster = leases.collect(_in_time(keys.below(b"")))
+                cluster = leases.collect(_with_time_limit(keys.below(b"")))
                 changes = leased_changes(
                     database.newest(b""), cluster, without_leased=without_leased
                 )
         overlap = describe_overlap(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
         # Only the snapshot shows these, so the dry run may not have them.
         warnings = (
-            found.point.caveat and f"warning: {found.point.caveat}",
+            checked.point.caveat and f"warning: {checked.point.caveat}",
             access_warning(database.facts.users, users),
         )
         return {
-            "backup": found.point.name,
+            "backup": checked.point.name,
             "revision": database.facts.revision,
             **{effect: key_names_json(names) for effect, names in changes.items()},
             "lines": [*describe_leased_changes(changes), *filter(None, (overlap, *warnings))],
@@ -148,7 +153,7 @@ class ClusterLeases:
         return ttls
 
 
-def _in_time(entries: Iterable[Entry]) -> Iterator[Entry]:
+def _with_time_limit(entries: Iterable[Entry]) -> Iterator[Entry]:
     deadline = time.monotonic() + CLUSTER_SECONDS
     for entry in entries:
         if time.monotonic() > deadline:

@@ -49,7 +49,7 @@ _SUMS = {
 }
 _COMMITS = "etcd_disk_backend_commit_duration_seconds_bucket"
 _LINE = re.compile(rf'^({"|".join(_SUMS)}|{_COMMITS}\{{le="([^"]+)"\}}) (\S+)$', re.MULTILINE)
-_PART = 0.99
+_QUANTILE = 0.99
 """The quantile of the commit latency that is shown."""
 
 
@@ -58,7 +58,7 @@ class Reading:
     """One member's /metrics.  Its counters reset when etcd restarts."""
 
     at: float
-    """In seconds, on a clock that never goes back."""
+    """The time of the reading in seconds, on a monotonic clock."""
     writes: float
     """Keys that were written or deleted."""
     db_bytes: float
@@ -67,16 +67,17 @@ class Reading:
 
     @classmethod
     def of(cls, text: str, at: float) -> Self:
-        """Raises ValueError if `text` is not etcd's /metrics."""
-        found, commits = {"writes": 0.0, "db_bytes": -1.0}, {}
-        for name, longest, value in _LINE.findall(text):
-            if longest:
-                commits[float(longest)] = float(value)
+        """Parse etcd's /metrics, which was read at `at`.  Raises ValueError for any other text."""
+        totals = {"writes": 0.0, "db_bytes": -1.0}
+        commits = {}
+        for name, upper_bound, value in _LINE.findall(text):
+            if upper_bound:
+                commits[float(upper_bound)] = float(value)
             else:
-                found[_SUMS[name]] = max(0.0, found[_SUMS[name]]) + float(value)
-        if found["db_bytes"] < 0 or not commits or not all(map(math.isfinite, found.values())):
+                totals[_SUMS[name]] = max(0.0, totals[_SUMS[name]]) + float(value)
+        if totals["db_bytes"] < 0 or not commits or not all(map(math.isfinite, totals.values())):
             raise ValueError("not the metrics of an etcd")
-        return cls(at=at, commits=commits, **found)
+        return cls(at=at, commits=commits, **totals)
 
 
 @frozen(kw_only=True)
@@ -90,10 +91,12 @@ class Measurement:
 
 
 def between(before: Reading, after: Reading) -> Measurement | None:
-    """What one member did between two readings; None if it restarted in between."""
-    seconds, writes = after.at - before.at, after.writes - before.writes
+    """Return one member's load between two readings, or None if it restarted in between."""
+    seconds = after.at - before.at
+    writes = after.writes - before.writes
     commits = {
-        longest: n - before.commits.get(longest, 0.0) for longest, n in after.commits.items()
+        upper_bound: n - before.commits.get(upper_bound, 0.0)
+        for upper_bound, n in after.commits.items()
     }
     if seconds <= 0 or writes < 0 or min(commits.values()) < 0:
         return None
@@ -104,38 +107,45 @@ def between(before: Reading, after: Reading) -> Measurement | None:
     )
 
 
-def _quantile(counts: Mapping[float, float]) -> float | None:
-    """Interpolates linearly within a bucket, as Prometheus does."""
-    wanted = _PART * max(counts.values())
-    if not wanted:
+def _quantile(buckets: Mapping[float, float]) -> float | None:
+    """Return the 99th percentile of a cumulative histogram, or None if it is empty.
+
+    Interpolates linearly within a bucket, as Prometheus does.
+    """
+    rank = _QUANTILE * max(buckets.values())
+    if not rank:
         return None
-    shorter, fewer = 0.0, 0.0
-    for longest, count in sorted(counts.items()):
-        if count >= wanted:
-            if math.isinf(longest):
-                return shorter
-            return shorter + (longest - shorter) * (wanted - fewer) / (count - fewer)
-        shorter, fewer = longest, count
-    return shorter
+    lower = 0.0
+    count_below = 0.0
+    for upper, count in sorted(buckets.items()):
+        if count >= rank:
+            if math.isinf(upper):
+                return lower
+            return lower + (upper - lower) * (rank - count_below) / (count - count_below)
+        lower, count_below = upper, count
+    return lower
 
 
 def of_cluster(members: Iterable[Measurement]) -> Measurement | None:
-    """The slowest disk and the largest database of the members that answered.  Every voter applies
-    all writes, so the write rate is the median, which ignores a member that is catching up."""
-    known = tuple(members)
-    if not known:
+    """Combine the members' measurements into the cluster's, or return None if there are none.
+
+    It has the slowest disk and the largest database.  Every voter applies all writes, so the write
+    rate is the median, which ignores a member that is catching up.
+    """
+    loads = tuple(members)
+    if not loads:
         return None
     return Measurement(
-        writes_per_second=median_low(one.writes_per_second for one in known),
+        writes_per_second=median_low(load.writes_per_second for load in loads),
         commit_seconds=max(
-            (one.commit_seconds for one in known if one.commit_seconds is not None), default=None
+            (load.commit_seconds for load in loads if load.commit_seconds is not None), default=None
         ),
-        db_bytes=max(one.db_bytes for one in known),
+        db_bytes=max(load.db_bytes for load in loads),
     )
 
 
 @define
-class _Mean:
+class _Interval:
     """One interval: the mean write rate, and the maximum of the other values."""
 
     count: int
@@ -146,53 +156,57 @@ class _Mean:
     def add(self, new: Measurement) -> None:
         self.count += 1
         self.writes += (new.writes_per_second - self.writes) / self.count
-        known = [one for one in (self.commit, new.commit_seconds) if one is not None]
-        self.commit = max(known, default=None)
+        latencies = [
+            seconds for seconds in (self.commit, new.commit_seconds) if seconds is not None
+        ]
+        self.commit = max(latencies, default=None)
         self.db_bytes = max(self.db_bytes, new.db_bytes)
 
 
 @define
 class Series:
-    """The last `most` intervals of `every` seconds."""
+    """The load in each of the most recent intervals of a fixed length."""
 
     every: int
     most: int
-    _means: dict[int, _Mean] = field(factory=dict)
-    """By the number of the interval since 1970."""
+    _intervals: dict[int, _Interval] = field(factory=dict)
+    """The intervals by their number, counted from 1970."""
 
     def add(self, at: float, new: Measurement) -> None:
         """Add a measurement taken at the Unix time `at`."""
         number = int(at // self.every)
-        if number in self._means:
-            self._means[number].add(new)
+        if number in self._intervals:
+            self._intervals[number].add(new)
         else:
-            self._put(number, _Mean(1, new.writes_per_second, new.commit_seconds, new.db_bytes))
+            self._put(number, _Interval(1, new.writes_per_second, new.commit_seconds, new.db_bytes))
 
-    def _put(self, number: int, mean: _Mean) -> None:
-        self._means[number] = mean
+    def _put(self, number: int, interval: _Interval) -> None:
+        self._intervals[number] = interval
         # Also delete future intervals, which exist if the clock was turned back.
-        for old in [one for one in self._means if abs(number - one) >= self.most]:
-            del self._means[old]
+        for old in [other for other in self._intervals if abs(number - other) >= self.most]:
+            del self._intervals[old]
 
-    def recall(self, since: float, told: Mapping[str, Any]) -> None:
+    def recall(self, since: float, stored: Mapping[str, Any]) -> None:
         """Load the output of `to_json`, which starts at the Unix time `since`.  Call this before
         `add`.  Raises KeyError, TypeError and ValueError."""
-        lists = (told["writes_per_second"], told["commit_seconds"], told["db_bytes"])
-        for number, (writes, commit, db_bytes) in enumerate(zip(*lists, strict=True)):
+        columns = (stored["writes_per_second"], stored["commit_seconds"], stored["db_bytes"])
+        for number, (writes, commit, db_bytes) in enumerate(zip(*columns, strict=True)):
             if db_bytes is not None:
-                mean = _Mean(1, float(writes), commit and float(commit), int(db_bytes))
-                self._put(int(since // self.every) + number, mean)
+                interval = _Interval(1, float(writes), commit and float(commit), int(db_bytes))
+                self._put(int(since // self.every) + number, interval)
 
     def to_json(self) -> dict[str, Any]:
-        """One list per value, oldest interval first, with null where nothing was measured."""
-        first, last = min(self._means, default=0), max(self._means, default=-1)
-        means = [self._means.get(number) for number in range(first, last + 1)]
+        """Return one list per value, oldest interval first, with null for missing measurements."""
+        first, last = min(self._intervals, default=0), max(self._intervals, default=-1)
+        intervals = [self._intervals.get(number) for number in range(first, last + 1)]
         return {
             "every_seconds": self.every,
             "since": iso(first * self.every),
-            "writes_per_second": [one and round(one.writes, 2) for one in means],
-            "commit_seconds": [one and one.commit and round(one.commit, 6) for one in means],
-            "db_bytes": [one and one.db_bytes for one in means],
+            "writes_per_second": [interval and round(interval.writes, 2) for interval in intervals],
+            "commit_seconds": [
+                interval and interval.commit and round(interval.commit, 6) for interval in intervals
+            ],
+            "db_bytes": [interval and interval.db_bytes for interval in intervals],
         }
 
 
@@ -200,8 +214,10 @@ class Series:
 
 
 class Measuring:
-    """From `begin` to `close`, a thread calls `recall`, `measure` and `keep`.  Any thread may call
-    `to_json`."""
+    """Measures the cluster's load on a thread, from `start` until `close`.
+
+    That thread calls `load`, `measure` and `save`.  Any thread may call `to_json`.
+    """
 
     def __init__(
         self,
@@ -214,9 +230,9 @@ class Measuring:
         self._store = store
         self._tls_identity = tls_identity
         self._lock = threading.Lock()
-        self._levels = tuple(Series(every, most) for every, most in LEVELS)
-        self._last: dict[str, Reading] = {}
-        """By task id."""
+        self._levels = tuple(Series(seconds, count) for seconds, count in LEVELS)
+        self._last_readings: dict[str, Reading] = {}
+        """Each member's last reading, by task ID."""
         self._closed = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -233,19 +249,19 @@ class Measuring:
             self._thread.join(_CLOSE_SECONDS)
 
     def to_json(self) -> dict[str, Any]:
-        """The body of GET /v1/measurements."""
+        """Return the body of GET /v1/measurements."""
         with self._lock:
             return {"measurements": [series.to_json() for series in self._levels]}
 
     def _run(self) -> None:
         try:
             self.recall()
-            kept_at = time.monotonic()
+            saved_at = time.monotonic()
             while not self._closed.wait(EVERY):
                 self.measure()
-                if time.monotonic() - kept_at >= KEEP_EVERY:
+                if time.monotonic() - saved_at >= KEEP_EVERY:
                     self.keep()
-                    kept_at = time.monotonic()
+                    saved_at = time.monotonic()
             self.keep()
         except Exception:
             log.exception("members are no longer measured because of an internal error")
@@ -253,8 +269,8 @@ class Measuring:
     def measure(self) -> None:
         """Read the metrics of every voter on Mesos, and add the load since the last reading."""
         model, _now = self._snapshot()
-        before, self._last = self._last, {}
-        found: list[Measurement] = []
+        before, self._last_readings = self._last_readings, {}
+        loads: list[Measurement] = []
         for member in model.record.members:
             if member.step is not Step.VOTER or member.outside is not None:
                 continue
@@ -263,16 +279,16 @@ class Measuring:
             task = member.tasks[-1].id
             try:
                 deadline = Deadline.of(_MEMBER_SECONDS)
-                answer = ask(
+                response = ask(
                     member.client_url, "/metrics", deadline, tls_identity=self._tls_identity
                 )
-                reading = Reading.of(answer.body.decode(errors="replace"), self._snapshot()[1])
+                reading = Reading.of(response.body.decode(errors="replace"), self._snapshot()[1])
             except (GatewayError, BadUsage, ValueError):
                 continue  # the probes report why the member does not answer
-            self._last[task] = reading
-            if task in before and (one := between(before[task], reading)) is not None:
-                found.append(one)
-        if (measured := of_cluster(found)) is not None:
+            self._last_readings[task] = reading
+            if task in before and (load := between(before[task], reading)) is not None:
+                loads.append(load)
+        if (measured := of_cluster(loads)) is not None:
             model, now = self._snapshot()
             with self._lock:
                 for series in self._levels:
@@ -283,10 +299,12 @@ class Measuring:
         if self._store is None:
             return
         try:
-            told: Mapping[str, Any] = json.loads(self._store.read(KEPT) or b'{"measurements": []}')
+            stored: Mapping[str, Any] = json.loads(
+                self._store.read(KEPT) or b'{"measurements": []}'
+            )
             with self._lock:
-                for series, one in zip(self._levels, told["measurements"], strict=False):
-                    series.recall(datetime.fromisoformat(one["since"]).timestamp(), one)
+                for series, level in zip(self._levels, stored["measurements"], strict=False):
+                    series.recall(datetime.fromisoformat(level["since"]).timestamp(), level)
         except StoreUnavailable as error:
             log.warning("measurements cannot be read", extra={"reason": str(error)})
         except (ValueError, KeyError, TypeError, AttributeError) as error:

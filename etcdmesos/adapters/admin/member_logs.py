@@ -17,99 +17,108 @@ from etcdmesos.cluster.status.member_logs import find_log_task
 from etcdmesos.mesos.master_state import virtual_sandbox_path
 
 FILES = {"executor": "stderr", "etcd": "etcd.log"}
-"""In a sandbox, by whose they are."""
+"""The name of each process's log file in the sandbox."""
 
 
 PROBES = re.compile(
     r".*(?:lease_revoke:<id:0+ ?>.*lease not found"
     r'|cannot find a user for permission check","user-name":"").*\n'
 )
-"""What etcd writes each time that it is tried whether it commits, and, where it has users, that
-somebody asks as nobody: a grpc-proxy does so 20 times a second.  That would hide all the rest."""
+"""Lines of etcd's log that are left out, because they would hide the rest.
+
+etcd logs one for each write probe.  If it has users, it also logs every anonymous request, and a
+grpc-proxy sends 20 of those per second.
+"""
 
 
 AT_ONCE = 8
-"""Readings.  Each may take some seconds, and others have questions, too."""
+"""A read may take seconds, so this limit leaves threads for other requests."""
 
 
-_LONGEST_OFFSET = 15
-"""Digits."""
+_MAX_OFFSET_DIGITS = 15
 
 
 @frozen
 class MemberLogs:
-    """Of one cluster's members."""
+    """Serves the logs of one cluster's members."""
 
     sandboxes: Sandboxes
     guarded: bool
-    """Whether Mesos knows who we are: then it may show us what it does not show everybody, and
-    neither do we."""
-    _places: threading.Semaphore = Factory(lambda: threading.Semaphore(AT_ONCE))
+    """True if the scheduler authenticates to Mesos, which may then show it non-public files."""
+    _read_slots: threading.Semaphore = Factory(lambda: threading.Semaphore(AT_ONCE))
 
     def answer(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
-        """What is asked for by `member`, `of`, `before` and `offset`.  Raises Refused."""
+        """Return the part of a log that the query's `member`, `of`, `before` and `offset` select.
+
+        Raises Refused.
+        """
         if self.guarded:
             operator_name(request, tokens, "logs are not shown")
-        asked = request.query_params
-        if not (member := asked.get("member", "")):
+        query = request.query_params
+        if not (member := query.get("member", "")):
             raise Refused(400, "'member' is missing: add it, as in ?member=etcd-1")
-        of, before = asked.get("of", "executor"), asked.get("before", "false")
-        offset = asked.get("offset")
-        if of not in FILES:
-            raise Refused(400, f"of={of[:40]!r}: must be {' or '.join(FILES)}")
+        process = query.get("of", "executor")
+        before = query.get("before", "false")
+        offset = query.get("offset")
+        if process not in FILES:
+            raise Refused(400, f"of={process[:40]!r}: must be {' or '.join(FILES)}")
         if before not in ("true", "false"):
             raise Refused(400, f"before={before[:40]!r}: must be true or false")
         if offset is not None and not _is_offset(offset):
             raise Refused(400, f"offset={offset[:40]!r}: must be a number of bytes")
         begin = None if offset is None else int(offset)
-        return self._read(snapshot, member, of, before == "true", begin)
+        return self._read(snapshot, member, process, before == "true", begin)
 
     def text(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> str:
-        """The last lines of `member`, for a browser.  Raises Refused."""
+        """Return the last lines of both logs of the query's `member` as text.  Raises Refused."""
         if self.guarded:
             operator_name(request, tokens, "logs are not shown")
-        member, told = request.query_params.get("member", ""), []
-        for of, file in FILES.items():
+        member = request.query_params.get("member", "")
+        sections = []
+        for process, file in FILES.items():
             try:
-                text = self._read(snapshot, member, of)["text"]
+                text = self._read(snapshot, member, process)["text"]
             except Refused as error:
                 text = f"{error}\n"
-            told.append(f"{file} of the {of}:\n\n{text}")
-        return "\n\n".join(told)
+            sections.append(f"{file} of the {process}:\n\n{text}")
+        return "\n\n".join(sections)
 
     def _read(
         self,
         snapshot: Snapshot,
         member: str,
-        of: str,
+        process: str,
         before: bool = False,
         offset: int | None = None,
     ) -> dict[str, Any]:
+        """Read a log of the member's task, or with `before` of its earlier one.  Raises Refused."""
         model, _now = snapshot()
         task = find_log_task(model, member, before=before)
         if task is None:
-            if member in [one.name for one in external_members(model.record)]:
+            if member in [external.name for external in external_members(model.record)]:
                 raise Refused(404, f"{member} is an external member: read its logs on its machine")
             if before:
                 raise Refused(404, f"this scheduler knows of no earlier task of {member[:80]!r}")
             unknown = model.record.unknown_member_blocker(member[:80])
             raise Refused(404, unknown or f"{member} has not been launched yet")
-        path = f"{virtual_sandbox_path(model.record.framework_id, task.executor_id)}/{FILES[of]}"
-        if not self._places.acquire(blocking=False):
+        path = (
+            f"{virtual_sandbox_path(model.record.framework_id, task.executor_id)}/{FILES[process]}"
+        )
+        if not self._read_slots.acquire(blocking=False):
             raise Refused(
                 503, f"{AT_ONCE} logs are already being read: try again", {"Retry-After": "1"}
             )
         try:
-            noise = PROBES if of == "etcd" else None
+            noise = PROBES if process == "etcd" else None
             piece = self.sandboxes.read(task.agent_id, path, offset, noise)
         except Missing as error:
             raise Refused(404, str(error)) from None
         except Unreadable as error:
             raise Refused(502, str(error)) from None
         finally:
-            self._places.release()
+            self._read_slots.release()
         return {"task": task.task, "text": piece.text, "end": piece.end}
 
 
 def _is_offset(text: str) -> bool:
-    return text.isascii() and text.isdecimal() and len(text) <= _LONGEST_OFFSET
+    return text.isascii() and text.isdecimal() and len(text) <= _MAX_OFFSET_DIGITS

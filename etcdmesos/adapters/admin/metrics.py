@@ -35,7 +35,7 @@ class Metrics(Exporter):
         phases: Sequence[str],
         proxies: Callable[[], Sequence[SeenProxy]] = tuple,
     ) -> None:
-        """`phases` are all that there are, so that each has a series from the start."""
+        """`phases` lists all possible phases, so that each has a series from the start."""
         super().__init__(GROUPS)
         self._snapshot = snapshot
         self._events = events
@@ -59,6 +59,7 @@ class Metrics(Exporter):
 
 
 def _one_of(name: str, values: Sequence[str], current: str) -> Iterator[Sample]:
+    """Return one sample per label in `values`: 1 for `current`, and 0 for the others."""
     return ((name, value == current, value) for value in values)
 
 
@@ -80,7 +81,8 @@ def _stats(model: Model, now: float) -> Iterator[Sample]:
 
 
 def _health(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[Sample]:
-    health, verdict = assess(model, now), availability(model, now)
+    health = assess(model, now)
+    verdict = availability(model, now)
     yield from _one_of("verdict", [state.value for state in State], verdict.state.value)
     yield "writable", verdict.writable is True
     yield "complete", health.healthy

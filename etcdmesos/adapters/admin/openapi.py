@@ -20,17 +20,20 @@ PROBLEMS = {
 
 
 def document(phases: Sequence[str]) -> dict[str, Any]:
-    """`phases` are all that a cluster may be in."""
+    """Return the OpenAPI document.  `phases` lists all possible phases of a cluster."""
     text = (pkgutil.get_data(__package__, "openapi.yaml") or b"").decode()
-    told: dict[str, Any] = load(text, "openapi.yaml")
-    told["components"]["schemas"]["Status"]["properties"]["phase"]["enum"] = list(phases)
+    spec: dict[str, Any] = load(text, "openapi.yaml")
+    spec["components"]["schemas"]["Status"]["properties"]["phase"]["enum"] = list(phases)
     for operation in OPERATIONS:
-        told["paths"].update(_paths(operation))
-    return told
+        spec["paths"].update(_paths(operation))
+    return spec
 
 
 def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
-    path, parameters = f"/v1/operations/{operation.name}", operation.parameters()
+    """Yield the path and the OpenAPI path item of an operation, and of its dry run if it has
+    one."""
+    path = f"/v1/operations/{operation.name}"
+    parameters = operation.parameters()
     yield (
         path,
         {
@@ -47,14 +50,14 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
                         "description": "The operation has started: /v1/status shows the progress",
                         "content": {"application/json": {"schema": _ACCEPTED}},
                     },
-                    **{status: _problem(said) for status, said in PROBLEMS.items()},
+                    **{status: _problem(description) for status, description in PROBLEMS.items()},
                 },
             }
         },
     )
     if operation.dry_run is None:
         return
-    asked = [
+    query_parameters = [
         {
             "name": name,
             "in": "query",
@@ -70,7 +73,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
             "get": {
                 "summary": f"Dry run: {operation.summary}",
                 "operationId": f"{operation.name}-dry-run",
-                "parameters": asked,
+                "parameters": query_parameters,
                 "responses": {
                     "200": {
                         "description": "Nothing is changed by this request",

@@ -1,7 +1,7 @@
-"""What the operator can ask for: under which name, with what, and what that would lead to.
+"""Lists the operations that an operator can request, and passes requests to the controller.
 
-Another row here is another path, under / and under /v1/operations, and stands in the OpenAPI
-document.  What it means is for `etcdmesos.cluster.requests`.
+Each entry of OPERATIONS gets a path under / and under /v1/operations, and appears in the OpenAPI
+document.  `etcdmesos.cluster.requests` implements the operations.
 """
 
 from __future__ import annotations
@@ -58,54 +58,65 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.ports import Post
 
 DryRun = Callable[[Model, float, Mapping[str, Any]], dict[str, Any]]
-"""With the fields of what is asked for; `refused` says why nothing would be done, `lines` all of
-it."""
+"""Computes a dry run from a request's parameters.
+
+In the result, `refused` says why nothing would be done, and `lines` is the full text.
+"""
 
 
 @frozen(kw_only=True)
 class Operation:
-    """One thing that can be asked for."""
+    """An operation that an operator can request."""
 
     name: str
     asks: type[OperatorAsked]
     summary: str
     about: Mapping[str, str] = {}
-    """What each field of `asks` means."""
+    """The description of each parameter, by the name of its field in `event_type`."""
     dry_run: DryRun | None = None
 
     def parameters(self) -> dict[str, Any]:
-        """What has to be said with it, as JSON Schema."""
-        told = told_fields(self.asks)
+        """Return the JSON Schema of the operation's parameters."""
+        event_fields = told_fields(self.asks)
         return {
             "type": "object",
             "properties": {
                 name: {**_SCHEMAS[str(field.type)], "description": self.about[name]}
-                | ({} if field.default is NOTHING else {"default": _as_text(field.default)})
-                for name, field in told.items()
+                | ({} if field.default is NOTHING else {"default": _json_default(field.default)})
+                for name, field in event_fields.items()
             },
-            "required": [name for name, field in told.items() if field.default is NOTHING],
+            "required": [name for name, field in event_fields.items() if field.default is NOTHING],
             "additionalProperties": False,
         }
 
 
 def told_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
-    """The fields that have to be said with `kind`, or may."""
-    ours = fields(OperatorAsked)
-    return {one.name: one for one in fields(resolve_types(kind)) if not hasattr(ours, one.name)}
+    """Return the fields of the event `kind` that the operator supplies, by name."""
+    base_fields = fields(OperatorAsked)
+    return {
+        field.name: field
+        for field in fields(resolve_types(kind))
+        if not hasattr(base_fields, field.name)
+    }
 
 
-def _as_text(default: object) -> object:
-    """No moment is an empty string in the API."""
+def _json_default(default: object) -> object:
+    """Return a field's default as the API shows it, where an absent moment is an empty string."""
     return "" if default is None else default
 
 
 class NoMoment(BadUsage):
-    """The request is well formed, so it is refused like one with a `source` that is none."""
+    """The parameter `at` is invalid.
+
+    Like an invalid `source`, this is a refusal, not bad syntax.
+    """
 
 
 def moment_in(text: str) -> Moment | None:
-    """The field `at`.  A caller does not know this host's time zone, so the default is UTC.  Raises
-    NoMoment."""
+    """Parse the parameter `at`, or return None if it is empty.  Raises InvalidMoment.
+
+    A caller does not know this host's time zone, so the default is UTC.
+    """
     try:
         return moments.moment(text, zone=UTC).moment if text else None
     except ValueError as error:
@@ -153,7 +164,7 @@ OPERATIONS = (
             "action": "start, pause, resume, stop, or undo",
             "without_backup": "continue even if backups fail",
         },
-        dry_run=lambda model, now, _told: rollout_dry_run(model, now),
+        dry_run=lambda model, now, _params: rollout_dry_run(model, now),
     ),
     Operation(
         name="resize",
@@ -177,14 +188,14 @@ OPERATIONS = (
         asks=MoveOutAsked,
         summary="Move the cluster off Mesos, to external members",
         about={"member": "the next external member that you will start, as NAME=PEER_URL"},
-        dry_run=lambda model, now, told: dry_run_of_move_out(model, told["member"], now),
+        dry_run=lambda model, now, params: dry_run_of_move_out(model, params["member"], now),
     ),
     Operation(
         name="reseed",
         asks=ReseedAsked,
         summary="Start a new cluster from a survivor, after a permanent loss of quorum",
         about={"member": "the survivor; by default the one with the newest data"},
-        dry_run=lambda model, now, told: reseed_dry_run(model, now, told["member"]),
+        dry_run=lambda model, now, params: reseed_dry_run(model, now, params["member"]),
     ),
     Operation(
         name="restore",
@@ -197,13 +208,13 @@ OPERATIONS = (
             "at": f"the moment to restore: {moments.FORMS}; a time without a zone is in UTC",
             "without_leased": "leave out leases and their keys, so that applications elect again",
         },
-        dry_run=lambda model, now, told: restore_dry_run(
+        dry_run=lambda model, now, params: restore_dry_run(
             model,
-            told["source"],
-            over_living=told["over_living"],
+            params["source"],
+            over_living=params["over_living"],
             now=now,
-            at=moment_in(told["at"]),
-            without_leased=told["without_leased"],
+            at=moment_in(params["at"]),
+            without_leased=params["without_leased"],
         ),
     ),
     Operation(
@@ -238,14 +249,14 @@ OPERATIONS = (
         name="close",
         asks=CloseAsked,
         summary="Stop all writes, store the rest of the change log, and mark it as closed",
-        dry_run=lambda model, now, _told: dry_run_of_close(model, now),
+        dry_run=lambda model, now, _params: dry_run_of_close(model, now),
     ),
     Operation(
         name="reopen",
         asks=ReopenAsked,
         summary="Remove the closed mark, and allow writes again",
         about={"force": "allow writes even if the mark cannot be removed"},
-        dry_run=lambda model, _now, told: dry_run_of_reopen(model, force=told["force"]),
+        dry_run=lambda model, _now, params: dry_run_of_reopen(model, force=params["force"]),
     ),
     Operation(
         name="uninstall",
@@ -264,36 +275,34 @@ OPERATIONS = (
         asks=DeclareDeadAsked,
         summary="Declare members dead when Mesos cannot confirm it",
         about={"members": "their names"},
-        dry_run=lambda model, now, told: dry_run_of_declare_dead(model, now, told["members"]),
+        dry_run=lambda model, now, params: dry_run_of_declare_dead(model, now, params["members"]),
     ),
     Operation(
         name="release",
         asks=ReleaseAsked,
         summary="Delete the retained data of former members",
         about={"members": "their names"},
-        dry_run=lambda model, now, told: dry_run_of_release(model, now, told["members"]),
+        dry_run=lambda model, now, params: dry_run_of_release(model, now, params["members"]),
     ),
     Operation(
         name="defrag",
         asks=DefragAsked,
         summary="Free space in etcd: compact all history, then defragment the members one by one",
-        dry_run=lambda model, now, _told: defrag_dry_run(model, now),
+        dry_run=lambda model, now, _params: defrag_dry_run(model, now),
     ),
 )
 
 
-# Carries what the operator asks for into the core, and the core's answer back to who waits.
-#
-# It enters as an event like any other and is answered by AnswerOperator.  What it means is the
-# core's; who may ask is the admin interface's.
+# A request enters the controller as an ordinary event, and the controller responds with the command
+# AnswerOperator.  The admin interface has authenticated the caller before that.
 
 
 ANSWER_SECONDS = 10.0
-"""More than any save of the record takes, after which the answer goes out."""
+"""The timeout for an answer.  It exceeds any save of the record, which precedes the answer."""
 
 
 class Operator:
-    """A CommandPort for AnswerOperator alone.  Safe to use from any thread."""
+    """A thread-safe CommandPort that posts operators' requests and delivers the answers."""
 
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
@@ -305,23 +314,22 @@ class Operator:
         self._closed = False
 
     def ask(
-        self, kind: type[OperatorAsked], told: Mapping[str, Any], by: str = ""
+        self, kind: type[OperatorAsked], params: Mapping[str, Any], by: str = ""
     ) -> AnswerOperator:
-        """The core's answer to `kind` with the fields `told`, ordered `by` somebody; waits at most
-        ANSWER_SECONDS.
+        """Post the request `kind` for the operator named `by`, and return the controller's answer.
 
-        Raises BadUsage when `told` does not fit, TimeoutError when there is no answer: what was
-        asked for may be under way all the same.
+        Raises BadUsage if `params` are invalid.  Raises TimeoutError after ANSWER_SECONDS, although
+        the operation may have started.
         """
         number = next(self._numbers)
         try:
-            event = _event(kind, number, by, told)
+            event = _build_event(kind, number, by, params)
         except NoMoment as error:
             return AnswerOperator(number=number, accepted=False, text=str(error))
         answer: Future[AnswerOperator] = Future()
         with self._lock:
             if self._closed:
-                return _ending(number)
+                return _shutdown_answer(number)
             self._waiting[number] = answer
         self._post(event)
         try:
@@ -331,55 +339,58 @@ class Operator:
                 self._waiting.pop(number, None)
 
     def submit(self, command: Command) -> None:
-        """Let the answer out to who waits for it, if anybody still does."""
+        """Deliver an answer to the thread that waits for it, if there still is one."""
         assert isinstance(command, AnswerOperator)
-        self._answer(command)
+        self._deliver(command)
         self._post(CommandDone(command=command))
 
     def close(self) -> None:
-        """Nobody is kept waiting.  Returns at once."""
+        """Reject all waiting and future requests, without blocking."""
         with self._lock:
             self._closed = True
-            left = list(self._waiting)
-        for number in left:
-            self._answer(_ending(number))
+            pending = list(self._waiting)
+        for number in pending:
+            self._deliver(_shutdown_answer(number))
 
-    def _answer(self, answer: AnswerOperator) -> None:
+    def _deliver(self, answer: AnswerOperator) -> None:
         with self._lock:
             waiting = self._waiting.pop(answer.number, None)
         if waiting is not None:
             waiting.set_result(answer)
 
 
-def _ending(number: int) -> AnswerOperator:
+def _shutdown_answer(number: int) -> AnswerOperator:
     return AnswerOperator(number=number, accepted=False, text="this scheduler is shutting down")
 
 
-def _event(
-    kind: type[OperatorAsked], number: int, by: str, told: Mapping[str, Any]
+def _build_event(
+    kind: type[OperatorAsked], number: int, by: str, params: Mapping[str, Any]
 ) -> OperatorAsked:
-    """Raises BadUsage."""
-    wanted = told_fields(kind)
-    if unknown := told.keys() - wanted.keys():
-        known = ", ".join(wanted) or "nothing"
+    """Validate a request's JSON parameters, and return its event.  Raises BadUsage."""
+    event_fields = told_fields(kind)
+    if unknown := params.keys() - event_fields.keys():
+        known = ", ".join(event_fields) or "nothing"
         raise BadUsage(f"{min(unknown)!r} is unknown; the fields are: {known}")
-    for name, field in wanted.items():
-        if name not in told and field.default is NOTHING:
+    for name, field in event_fields.items():
+        if name not in params and field.default is NOTHING:
             raise BadUsage(f"{name!r} is missing")
-        if name in told and not _fits(told[name], field.type):
-            raise BadUsage(f"{name!r} must be {_IN_JSON[str(field.type)]}")
-    values = {name: tuple(v) if type(v) is list else v for name, v in told.items()}
-    values |= {name: moment_in(told[name]) for name in told if wanted[name].type == _MOMENT}
+        if name in params and not _has_type(params[name], field.type):
+            raise BadUsage(f"{name!r} must be {_TYPE_NAMES[str(field.type)]}")
+    values = {name: tuple(v) if type(v) is list else v for name, v in params.items()}
+    values |= {
+        name: moment_in(params[name]) for name in params if event_fields[name].type == _MOMENT
+    }
     return kind(number=number, by=by, **values)
 
 
-def _fits(value: object, wanted: object) -> bool:
-    if wanted == tuple[str, ...]:
-        return isinstance(value, list) and all(type(one) is str for one in value)
-    return type(value) is (str if wanted == _MOMENT else wanted)
+def _has_type(value: object, field_type: object) -> bool:
+    """Return whether a JSON value is valid for a field of `field_type`."""
+    if field_type == tuple[str, ...]:
+        return isinstance(value, list) and all(type(item) is str for item in value)
+    return type(value) is (str if field_type == _MOMENT else field_type)
 
 
-_IN_JSON = {
+_TYPE_NAMES = {
     str(_MOMENT): "a string",
     str(str): "a string",
     str(bool): "true or false",

@@ -1,6 +1,6 @@
-"""What the operator asks for by POST: who may, how, and which event it is.
+"""Authenticates and parses operators' POST requests, and passes them to the controller.
 
-What comes of it is for `etcdmesos.cluster.requests`.
+`etcdmesos.cluster.requests` decides what they do.
 """
 
 from __future__ import annotations
@@ -32,40 +32,42 @@ from etcdmesos.loggers import get_logger
 log = get_logger("etcdmesos.admin")
 
 Snapshot = Callable[[], tuple[Model, float]]
-"""The latest model and the present moment on the same clock."""
+"""Returns the latest model, and the current time on the model's clock."""
 
-ASKED: Mapping[str, type[OperatorAsked]] = {f"/{one.name}": one.asks for one in OPERATIONS}
-"""What a POST to each path asks for; its body is a JSON object of the event's other fields."""
+ASKED: Mapping[str, type[OperatorAsked]] = {
+    f"/{operation.name}": operation.asks for operation in OPERATIONS
+}
+"""The event for a POST to each path.  The body is a JSON object with the event's parameters."""
 
 BODY_BYTES = 64 * 1024
-"""At most that long is what comes with a POST."""
 
 
 Tokens = Mapping[str, str]
-"""Who may change something: by each one's name, the token to be shown.  The name may be ""."""
+"""The token of each operator who may change the cluster, by name.  The name may be ""."""
 
 
 def posts(snapshot: Snapshot, operator: Operator, tokens: Tokens) -> list[Route]:
-    """The routes by which something is changed, and what answers to every other attempt.
+    """Return a POST route for each operation, and a route that rejects all other writes.
 
-    Their application handles Refused with `refusal`.  Without `tokens`, all are refused.
+    The application must handle Refused with `refusal_response`.  Without `tokens`, every request is
+    refused.
     """
 
-    def standing_by_or_nothing(_: Request) -> Response:
+    def reject_write(_: Request) -> Response:
         _refuse_if_standing_by(snapshot)
         raise Refused(405, "this path is read-only", {"Allow": "GET, HEAD"})
 
-    def asking_for(kind: type[OperatorAsked]) -> Callable[[Request], Awaitable[Response]]:
-        async def asked(request: Request) -> Response:
+    def operation_handler(kind: type[OperatorAsked]) -> Callable[[Request], Awaitable[Response]]:
+        async def post_operation(request: Request) -> Response:
             answer = await answered(request, kind, snapshot, operator, tokens)
             return Text(answer.text + "\n", 202 if answer.accepted else 409)
 
-        return asked
+        return post_operation
 
-    rest = ["POST", "PUT", "PATCH", "DELETE"]
+    write_methods = ["POST", "PUT", "PATCH", "DELETE"]
     return [
-        *(Route(path, asking_for(kind), methods=["POST"]) for path, kind in ASKED.items()),
-        Route("/{path:path}", standing_by_or_nothing, methods=rest),
+        *(Route(path, operation_handler(kind), methods=["POST"]) for path, kind in ASKED.items()),
+        Route("/{path:path}", reject_write, methods=write_methods),
     ]
 
 
@@ -76,26 +78,34 @@ async def answered(
     operator: Operator,
     tokens: Tokens,
 ) -> AnswerOperator:
-    """What the core says to `kind` with what the request's body tells.  Raises Refused."""
+    """Authenticate a request, pass it to the controller, and log and return the answer.
+
+    Raises Refused if the request does not reach the controller, or the answer times out.
+    """
     _refuse_if_standing_by(snapshot)
     name = operator_name(request, tokens)
-    told = await _told(request)
-    if kind is RestoreAsked and (said := await run_in_threadpool(_missing, told, snapshot()[0])):
-        raise Refused(409, said)
+    params = await _read_json_body(request)
+    if kind is RestoreAsked and (
+        message := await run_in_threadpool(_missing_file_error, params, snapshot()[0])
+    ):
+        raise Refused(409, message)
     try:
-        answer = await run_in_threadpool(operator.ask, kind, told, name)
+        answer = await run_in_threadpool(operator.ask, kind, params, name)
     except BadUsage as error:
         raise Refused(400, str(error)) from None
     except TimeoutError:
-        said = f"no answer within {ANSWER_SECONDS:g} s: check /stats for the result"
-        raise Refused(504, said) from None
-    if "source" in told:
-        told = {**told, "source": redact_source(str(told["source"]))}  # it may have a password
+        message = f"no answer within {ANSWER_SECONDS:g} s: check /stats for the result"
+        raise Refused(504, message) from None
+    if "source" in params:
+        params = {
+            **params,
+            "source": redact_source(str(params["source"])),
+        }  # it may have a password
     log.warning(
         "operator request",
         extra={
             "what": kind.__name__,
-            "told": told,
+            "told": params,
             "whose_token": name,
             "by": request.client.host if request.client else "",
             "accepted": answer.accepted,
@@ -105,13 +115,15 @@ async def answered(
     return answer
 
 
-def _missing(told: Mapping[str, Any], model: Model) -> str:
-    """That the file to be restored is not here; "" otherwise.  The core sees no files, and would
-    accept the request."""
+def _missing_file_error(params: Mapping[str, Any], model: Model) -> str:
+    """Return an error if the request names a local file to restore that is missing, or else "".
+
+    The controller cannot see files, and would accept the request.
+    """
     try:
-        path = parse_backup_source(model, str(told.get("source"))).path
+        path = parse_backup_source(model, str(params.get("source"))).path
     except BadUsage:
-        return ""  # the core says what is wrong
+        return ""  # the controller reports this error
     file = named(path)
     if not path or file.exists() or (file.name == LATEST and file.parent.is_dir()):
         return ""
@@ -119,7 +131,7 @@ def _missing(told: Mapping[str, Any], model: Model) -> str:
 
 
 class Refused(EtcdMesosError):
-    """Nothing is changed: an HTTP status and one line for it."""
+    """Rejects an HTTP request with a status code and a one-line message."""
 
     def __init__(self, status: int, text: str, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(text)
@@ -133,7 +145,7 @@ def refusal(_: Request, error: Exception) -> Response:
 
 
 def _refuse_if_standing_by(snapshot: Snapshot) -> None:
-    """By whom something could be changed, a standby tells at least."""
+    """Raise Refused unless this scheduler is active.  The message says which one is, if known."""
     model, _now = snapshot()
     if report.role(model) != "leader":
         raise Refused(409, describe_standby(model))
@@ -142,34 +154,40 @@ def _refuse_if_standing_by(snapshot: Snapshot) -> None:
 def operator_name(
     request: Request, tokens: Tokens, refused: str = "nothing can be changed over HTTP"
 ) -> str:
-    """The name of whoever shows one of `tokens`.
+    """Return the name of the operator whose bearer token the request carries, or raise Refused.
 
-    Raises Refused for everybody else; `refused` is what nobody gets without a token.
+    `refused` starts the error message if no token is configured.
     """
     valid = tokens.items()
     if not valid:
-        how = (
+        advice = (
             "start the scheduler with -admin-token-file=FILE, and send the token from that file; "
             "if the flag is already set, see the scheduler's log for the file's error"
         )
-        raise Refused(403, f"{refused}, because no token is set: {how}")
-    scheme, _, shown = request.headers.get("Authorization", "").partition(" ")
-    known = [name for name, token in valid if _is_shown(shown.strip(), name, token)]
-    if not (scheme.lower() == "bearer" and known):
-        wrong = "the token is wrong" if shown else "a token is needed: Authorization: Bearer TOKEN"
-        raise Refused(401, wrong, {"WWW-Authenticate": "Bearer"})
-    return known[0]
+        raise Refused(403, f"{refused}, because no token is set: {advice}")
+    scheme, _, presented = request.headers.get("Authorization", "").partition(" ")
+    matching_names = [
+        name for name, token in valid if _token_matches(presented.strip(), name, token)
+    ]
+    if not (scheme.lower() == "bearer" and matching_names):
+        error = (
+            "the token is wrong" if presented else "a token is needed: Authorization: Bearer TOKEN"
+        )
+        raise Refused(401, error, {"WWW-Authenticate": "Bearer"})
+    return matching_names[0]
 
 
-def _is_shown(shown: str, name: str, token: str) -> bool:
-    """Whether it is that token, or its whole line `name:token`.  In constant time, so that a token
-    cannot be found out bit by bit."""
-    alone = hmac.compare_digest(shown.encode(), token.encode())
-    return hmac.compare_digest(shown.encode(), f"{name}:{token}".encode()) or alone
+def _token_matches(presented: str, name: str, token: str) -> bool:
+    """Return whether `presented` is `token`, or its whole line `name:token`.
+
+    The comparison takes constant time, to prevent timing attacks.
+    """
+    is_bare_token = hmac.compare_digest(presented.encode(), token.encode())
+    return hmac.compare_digest(presented.encode(), f"{name}:{token}".encode()) or is_bare_token
 
 
-async def _told(request: Request) -> Mapping[str, Any]:
-    """The JSON object in the body; none at all is an empty one.  Raises Refused."""
+async def _read_json_body(request: Request) -> Mapping[str, Any]:
+    """Return the JSON object in the request's body, or {} if there is no body.  Raises Refused."""
     body = b""
     try:
         async for chunk in request.stream():
@@ -179,9 +197,9 @@ async def _told(request: Request) -> Mapping[str, Any]:
     except ClientDisconnect:
         raise Refused(400, "the connection was closed before the body arrived") from None
     try:
-        told = json.loads(body or b"{}")
+        params = json.loads(body or b"{}")
     except (ValueError, RecursionError):
-        told = None
-    if not isinstance(told, dict):
+        params = None
+    if not isinstance(params, dict):
         raise Refused(400, "the body must be a JSON object")
-    return told
+    return params

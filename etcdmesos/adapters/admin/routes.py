@@ -67,9 +67,12 @@ HEADERS = {
 
 
 def page(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]]) -> str:
-    """The dashboard's HTML.  For clients without JavaScript it includes a summary of `stats`, the
-    body of /stats, and of `events`, oldest first as in GET /events.  If `stats` also has the
-    `verdict` of /v1/status, the summary starts with it."""
+    """Return the dashboard's HTML.
+
+    For clients without JavaScript it includes a summary of `stats`, the body of /stats, and of
+    `events`, oldest first as in GET /events.  If `stats` also has the `verdict` of /v1/status, the
+    summary starts with it.
+    """
     head = stats.get("verdict", {"label": stats["phase"], "text": ""})
     title = f"{stats['cluster_name']}: {head['label']}"
     headline = f"{title}.  {head['text']}"
@@ -78,32 +81,34 @@ def page(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]]) -> str:
         f"{member['name']} at {member['clientURL']}{', serving' if member['serving'] else ''}"
         for member in stats["members"]
     ]
-    lately = [f"{one['time'][:19]} {one['kind']}: {text_with_count(one)}" for one in events]
+    event_lines = [
+        f"{event['time'][:19]} {event['kind']}: {text_with_count(event)}" for event in events
+    ]
     values = {
         "title": escape(title),
         "told": "".join(
             f"<p>{escape(line)}</p>\n"
-            for line in (headline, str(stats["why"]), *findings, *members, *reversed(lately))
+            for line in (headline, str(stats["why"]), *findings, *members, *reversed(event_lines))
         ),
     }
-    html = _file("index.html").decode()
+    html = _read_page_file("index.html").decode()
     return re.sub(r"\{\{(\w+)\}\}", lambda name: values[name[1]], html)
 
 
 def page_response(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]]) -> Response:
-    """The answer to GET /."""
+    """Return the response to GET /."""
     return Page(page(stats, events), headers=HEADERS)
 
 
 def beside(request: Request) -> Response:
-    """The answer to GET /dashboard/NAME."""
+    """Serve GET /dashboard/NAME: a script, a style sheet, or the chart of phases."""
     name = request.path_params["name"]
     if name == "chart.json":
         return Json(_chart(), headers=HEADERS)
-    known = re.fullmatch(r"[a-z]+(?:\.min)?\.(css|js)", name)
+    match = re.fullmatch(r"[a-z]+(?:\.min)?\.(css|js)", name)
     try:
-        if known is not None:
-            return Response(_file(name), media_type=TYPES[known[1]], headers=HEADERS)
+        if match is not None:
+            return Response(_read_page_file(name), media_type=TYPES[match[1]], headers=HEADERS)
     except OSError:
         pass
     return Text("the dashboard has no such file\n", status_code=404)
@@ -111,19 +116,19 @@ def beside(request: Request) -> Response:
 
 @cache
 def _chart() -> dict[str, Any]:
-    """The phases of a cluster, and the automatic transitions between them."""
+    """Return the phases of a cluster, and the automatic transitions between them."""
     chart = read("cluster")
-    ways = [
-        {"source": source, "dest": way.dest, "why": way.why}
-        for way in chart.transitions
-        for source in way.source
-        if way.trigger == AUTOMATIC and way.dest is not None
+    transitions = [
+        {"source": source, "dest": transition.dest, "why": transition.why}
+        for transition in chart.transitions
+        for source in transition.source
+        if transition.trigger == AUTOMATIC and transition.dest is not None
     ]
-    return {"states": dict(chart.states), "transitions": ways}
+    return {"states": dict(chart.states), "transitions": transitions}
 
 
-def _file(name: str) -> bytes:
-    """Also works inside an executable, which is a zip file.  Raises OSError."""
+def _read_page_file(name: str) -> bytes:
+    """Read a file of the dashboard, even from a zipped executable.  Raises OSError."""
     return pkgutil.get_data("etcdmesos.adapters.admin.page", name) or b""
 
 
@@ -166,11 +171,11 @@ class Leader:
         self._snapshot = snapshot
         self._tls_identity = tls_identity
         self._lock = threading.Lock()
-        self._known: dict[str, tuple[float, int, bytes]] = {}
+        self._cache: dict[str, tuple[float, int, bytes]] = {}
 
-    def answer(self, asked: Request) -> Response:
-        """The answer to GET /dashboard/leader/PATH."""
-        path = asked.path_params["path"]
+    def answer(self, http_request: Request) -> Response:
+        """Serve GET /dashboard/leader/PATH from the active scheduler's /v1/PATH, with a cache."""
+        path = http_request.path_params["path"]
         model, _now = self._snapshot()
         leader = leader_admin_address(model.leadership.holder)
         if path not in LEADERS_PATHS or model.leadership.held or not leader:
@@ -179,27 +184,28 @@ class Leader:
             return Text("too many requests for the active scheduler\n", status_code=503)
         try:
             url = f"{'https' if self._tls_identity else 'http'}://{leader}/v1/{path}"
-            at, status, body = self._known.get(url, (-LEADER_FRESH, 0, b""))
+            at, status, body = self._cache.get(url, (-LEADER_FRESH, 0, b""))
             if time.monotonic() - at >= LEADER_FRESH:
-                status, body = _ask(url, self._tls_identity)
-                self._known = {**self._of(leader), url: (time.monotonic(), status, body)}
+                status, body = _fetch(url, self._tls_identity)
+                self._cache = {**self._cached_for(leader), url: (time.monotonic(), status, body)}
         finally:
             self._lock.release()
         return Response(body, status, media_type="application/json" if status == 200 else None)
 
-    def _of(self, address: str) -> dict[str, tuple[float, int, bytes]]:
-        """The cached answers of the scheduler at `address`."""
-        return {url: one for url, one in self._known.items() if f"//{address}/" in url}
+    def _cached_for(self, address: str) -> dict[str, tuple[float, int, bytes]]:
+        """Return the cached responses of the scheduler at `address`."""
+        return {url: cached for url, cached in self._cache.items() if f"//{address}/" in url}
 
 
-def _ask(url: str, tls_identity: IdentityProvider | None) -> tuple[int, bytes]:
+def _fetch(url: str, tls_identity: IdentityProvider | None) -> tuple[int, bytes]:
+    """Return 200 and the body of `url`, or 502 and an error message."""
     try:
         with request(
             "GET", url, limits=Limits(total=LEADER_SECONDS), tls_identity=tls_identity
-        ) as answer:
-            if answer.status == 200:
-                return 200, answer.body(LONGEST_ANSWER)
-            return 502, f"the active scheduler answered with {answer.status}\n".encode()
+        ) as response:
+            if response.status == 200:
+                return 200, response.body(LONGEST_ANSWER)
+            return 502, f"the active scheduler answered with {response.status}\n".encode()
     except RequestFailed as error:
         return 502, f"the active scheduler does not answer: {error}\n".encode()
 
@@ -221,7 +227,7 @@ def admin_app(
     measured: Callable[[], dict[str, Any]] = lambda: {"measurements": []},
     leased: LeasedKeys | None = None,
 ) -> Starlette:
-    """The ASGI application that serves what `snapshot` returns at each request.
+    """Return the ASGI application that serves what `snapshot` returns at each request.
 
     POST requests go to `operator` and need one of `tokens`; with no tokens, all are rejected.
     `phases` lists all phases of a cluster.  With `tls_identity`, schedulers use HTTPS.
@@ -247,8 +253,8 @@ def admin_app(
         return Json(backup_list(model))
 
     def healthz(_: Request) -> Response:
-        well, line = report.health(*snapshot())
-        return Text(line + "\n", status_code=200 if well else 500)
+        healthy, line = report.health(*snapshot())
+        return Text(line + "\n", status_code=200 if healthy else 500)
 
     async def livez(_: Request) -> Response:  # async: it must not wait for a free worker thread
         if (seconds := busy_seconds()) < STUCK:
@@ -256,18 +262,18 @@ def admin_app(
         stuck = f"the scheduler has been stuck for {seconds:.0f} s"
         return Text(f"{stuck}: restart it; the members keep serving\n", status_code=503)
 
-    def happened(request: Request) -> Response:
+    def get_events(request: Request) -> Response:
         after = request.query_params.get("after", "0")
         if not (after.isascii() and after.isdecimal() and len(after) < ID_DIGITS):
             line = f"after={after[:40]!r}: must be the id of an event, a number of 0 or more\n"
             return Text(line, status_code=400)
         return Json([entry.to_json() for entry in events.after(int(after))])
 
-    def scraped(request: Request) -> Response:
+    def get_metrics(request: Request) -> Response:
         body, content_type = metrics.page(request.headers.get("accept", ""))
         return Response(body, headers={"Content-Type": content_type})
 
-    def written(request: Request) -> Response:
+    def get_logs(request: Request) -> Response:
         if logs is None:
             raise Refused(404, "this scheduler does not serve logs")
         return Text(logs.text(request, snapshot, tokens), headers=HEADERS)
@@ -287,9 +293,9 @@ def admin_app(
             Route("/members", members),
             Route("/healthz", healthz),
             Route("/livez", livez),
-            Route("/events", happened),
-            Route("/metrics", scraped),
-            Route("/logs", written),
+            Route("/events", get_events),
+            Route("/metrics", get_metrics),
+            Route("/logs", get_logs),
             Route("/backups", backups),
             Mount("/v1", v1),
             *_dry_runs(snapshot),
@@ -300,7 +306,7 @@ def admin_app(
 
 
 def _dry_runs(snapshot: Snapshot) -> list[Route]:
-    """The routes that show what a risky POST would do."""
+    """Return the routes that show what a risky POST would do."""
 
     def reseed(request: Request) -> Response:
         return Json(dry_run_of_reseed(*snapshot(), request.query_params.get("member", "")))

@@ -21,48 +21,49 @@ scheduler_log = get_logger("etcdmesos.scheduler")
 
 
 LASTING = 2.0
-"""Seconds after which a minor reason is worth a line: while members start there are many."""
+"""A minor reason is logged only if it lasts this long, because starting members cause many."""
 
 
 DEAR = 0.01
-"""Seconds.  Reasons that take longer, because of thousands of agents, are not worked out at every
-step."""
+"""If computing the reasons takes longer, as with thousands of agents, some steps skip it."""
 
 
 def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], None]:
-    """A function that the runtime calls after each step; it writes to the log and to `events`."""
-    waits = Waits()
-    look_again = 0.0
+    """Return a callback for the runtime, which writes each step to the log and to `events`."""
+    limiter = Waits()
+    skip_until = 0.0
 
-    def say_why(before: Model, after: Model, now: float) -> None:
-        nonlocal look_again
-        if now < look_again:
+    def log_wait_reasons(before: Model, after: Model, now: float) -> None:
+        nonlocal skip_until
+        if now < skip_until:
             return
-        found = reasons(after, now)
+        wait_reasons = reasons(after, now)
         took = time.monotonic() - now
-        look_again = now + 20 * took if took > DEAR else 0.0
+        # Spend at most a twentieth of the time on slow computations.
+        skip_until = now + 20 * took if took > DEAR else 0.0
         # The line about a change of phase includes the reasons.
-        if waits.worth_a_line(found, now) and after.phase == before.phase:
-            _say(logging.INFO, "waiting", join_reasons(found), str(found[0].code))
+        if limiter.worth_a_line(wait_reasons, now) and after.phase == before.phase:
+            _log_event(
+                logging.INFO, "waiting", join_reasons(wait_reasons), str(wait_reasons[0].code)
+            )
 
-    def say(event: Event, before: Model, step: Step[Model, Record]) -> None:
+    def log_step(event: Event, before: Model, step: Step[Model, Record]) -> None:
         now = time.monotonic()
-        for happening in happenings(events, event, before, step, now):
-            if events.add(happening, now):
-                level = logging.WARNING if happening.warning else logging.INFO
-                _say(level, happening.kind.value, happening.text, happening.reason)
-        say_why(before, step.model, time.monotonic())
+        for entry in happenings(events, event, before, step, now):
+            if events.add(entry, now):
+                level = logging.WARNING if entry.warning else logging.INFO
+                _log_event(level, entry.kind.value, entry.text, entry.reason)
+        log_wait_reasons(before, step.model, time.monotonic())
         for command in step.commands:
             scheduler_log.debug("command", extra={"command": type(command).__name__})
 
-    return say
+    return log_step
 
 
 def happenings(
     events: EventLog, event: Event, before: Model, step: Step[Model, Record], now: float
 ) -> Iterator[HistoryEntry]:
-    """What came of a step, for people: orders of operators, what happened, and which of the orders
-    in `events` have ended."""
+    """Yield a step's history entries: new requests, other events, and results of requests."""
     yield from request_entries(event, step)
     yield from history_of(event, before, step, now)
     # The caller has added the request to `events` by now, so it can end in the same step.
@@ -71,7 +72,7 @@ def happenings(
             yield end
 
 
-def _say(level: int, event: str, text: str, code: str) -> None:
+def _log_event(level: int, event: str, text: str, code: str) -> None:
     scheduler_log.log(level, event, extra={"said": text, **({"code": code} if code else {})})
 
 
@@ -80,14 +81,17 @@ class Waits:
 
     def __init__(self) -> None:
         self._since: dict[Code, float] = {}
-        self._said_at: dict[Code, float] = {}
+        self._logged_at: dict[Code, float] = {}
 
-    def worth_a_line(self, found: Sequence[Reason], now: float) -> bool:
-        """Whether `found`, the main one first, has one that was not logged lately."""
-        self._since = {reason.code: self._since.get(reason.code, now) for reason in found}
-        main = found[0].code
-        told = [code for code, at in self._since.items() if code is main or now - at >= LASTING]
-        news = any(now - self._said_at.get(code, -SAID_AGAIN) >= SAID_AGAIN for code in told)
-        if news:
-            self._said_at.update(dict.fromkeys(self._since, now))
-        return news
+    def worth_a_line(self, wait_reasons: Sequence[Reason], now: float) -> bool:
+        """Return whether a reason for waiting is due to be logged.  If so, mark all as logged.
+
+        The first reason is the main one.  The others count only after MINOR_REASON_SECONDS.
+        """
+        self._since = {reason.code: self._since.get(reason.code, now) for reason in wait_reasons}
+        main = wait_reasons[0].code
+        relevant = [code for code, at in self._since.items() if code is main or now - at >= LASTING]
+        due = any(now - self._logged_at.get(code, -SAID_AGAIN) >= SAID_AGAIN for code in relevant)
+        if due:
+            self._logged_at.update(dict.fromkeys(self._since, now))
+        return due

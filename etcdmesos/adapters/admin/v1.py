@@ -1,7 +1,7 @@
-"""The HTTP API under /v1: everything is JSON, errors too (RFC 9457).
+"""The HTTP API under /v1.  Its responses are JSON, including errors (RFC 9457).
 
-What the bodies hold is decided in `etcdmesos.cluster.status.v1` and described in openapi.yaml; here
-are only paths and status codes.
+`etcdmesos.cluster.status.v1` builds the bodies, and openapi.yaml describes them.  This module has
+only paths and status codes.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ LOG_SECONDS = 1.0
 
 
 class Problem(Json):
-    """An error, as RFC 9457 has it."""
+    """An error response in the format of RFC 9457."""
 
     media_type = "application/problem+json"
 
     def __init__(self, status: int, detail: str, headers: Mapping[str, str] | None = None) -> None:
-        told = {"title": HTTPStatus(status).phrase, "status": status, "detail": detail}
-        super().__init__(told, status_code=status, headers=headers)
+        body = {"title": HTTPStatus(status).phrase, "status": status, "detail": detail}
+        super().__init__(body, status_code=status, headers=headers)
 
 
 def v1_app(
@@ -59,27 +59,27 @@ def v1_app(
     leased: LeasedKeys | None = None,
     proxies: Callable[[], Sequence[SeenProxy]] = tuple,
 ) -> Starlette:
-    """The application behind /v1; it takes what `admin_app` takes, and the recent proxies."""
+    """Return the application for /v1.  It takes the arguments of `admin_app`, and the proxies."""
 
-    def shows(body: Callable[..., Any]) -> Callable[[Request], Response]:
+    def json_handler(body: Callable[..., Any]) -> Callable[[Request], Response]:
         return lambda _: Json(body(*snapshot()))
 
-    def happened(request: Request) -> Response:
-        entries, _ = _since(request, events)
+    def get_events(request: Request) -> Response:
+        entries, _ = _requested_events(request, events)
         return Json({"events": [entry.shown() for entry in entries]})
 
-    def summarised(_: Request) -> Response:
+    def get_incidents(_: Request) -> Response:
         model, now = snapshot()
-        shown = [entry.shown() for entry in events.since(None)[0]]
-        found = incidents(shown, model.record, model.settings.wall_clock + now)
-        return Json({"incidents": found})
+        all_events = [entry.shown() for entry in events.since(None)[0]]
+        summaries = incidents(all_events, model.record, model.settings.wall_clock + now)
+        return Json({"incidents": summaries})
 
-    def written(request: Request) -> Response:
+    def get_logs(request: Request) -> Response:
         if logs is None:
             raise Refused(404, "this scheduler does not serve logs")
         return Json(logs.answer(request, snapshot, tokens))
 
-    def left_behind(request: Request) -> Response:
+    def get_leftover_snapshot(request: Request) -> Response:
         operator_name(request, tokens, "the data of former members is not shown")
         if logs is None:
             raise Refused(404, "this scheduler does not serve sandboxes")
@@ -87,24 +87,26 @@ def v1_app(
             logs.sandboxes, snapshot()[0], request.query_params.get("member", "")
         )
 
-    def leased_keys(request: Request) -> Response:
+    def get_leased_keys(request: Request) -> Response:
         operator_name(request, tokens, "keys are not shown")
-        restore = _told(request, next(entry for entry in OPERATIONS if entry.name == "restore"))
+        restore = _query_parameters(
+            request, next(entry for entry in OPERATIONS if entry.name == "restore")
+        )
         if leased is None:
             raise Refused(404, "this scheduler does not read backups")
         return Json(leased.answer(*snapshot(), restore))
 
-    def known(request: Request) -> Response:
+    def get_whoami(request: Request) -> Response:
         return Json({"name": operator_name(request, tokens)})
 
-    def recorded(request: Request) -> Response:
+    def get_record(request: Request) -> Response:
         operator_name(request, tokens, "the record is not shown")
         return Json(v1.record(*snapshot()))
 
     watch = Watch(lambda: v1.status(*snapshot(), proxies()), events)
 
-    async def followed(request: Request) -> Response:
-        missed, only = _since(request, events), request.query_params.get("only")
+    async def get_watch(request: Request) -> Response:
+        missed, only = _requested_events(request, events), request.query_params.get("only")
         if only not in (None, *FOLLOWED):
             raise HTTPException(400, f"only={only[:40]!r}: must be {' or '.join(FOLLOWED)}")
         if request.method == "HEAD":
@@ -115,65 +117,79 @@ def v1_app(
             )
         return watch.stream(missed, status=only != "event", events=only != "status")
 
-    def asking_for(operation: Operation) -> Callable[[Request], Awaitable[Response]]:
-        async def asked(request: Request) -> Response:
+    def operation_handler(operation: Operation) -> Callable[[Request], Awaitable[Response]]:
+        async def post_operation(request: Request) -> Response:
             answer = await answered(request, operation.asks, snapshot, operator, tokens)
             if not answer.accepted:
                 raise HTTPException(409, answer.text)
-            return await run_in_threadpool(_accepted, answer, events)
+            return await run_in_threadpool(_accepted_response, answer, events)
 
-        return asked
+        return post_operation
 
-    def trying(operation: Operation) -> Callable[[Request], Response]:
-        def tried(request: Request) -> Response:
+    def dry_run_handler(operation: Operation) -> Callable[[Request], Response]:
+        def get_dry_run(request: Request) -> Response:
             assert operation.dry_run is not None
             try:
-                return Json(operation.dry_run(*snapshot(), _told(request, operation)))
+                return Json(operation.dry_run(*snapshot(), _query_parameters(request, operation)))
             except NoMoment as error:
                 return Json({"refused": str(error), "lines": [f"nothing would be done: {error}"]})
             except BadUsage as error:
                 raise HTTPException(400, str(error)) from None
 
-        return tried
+        return get_dry_run
 
-    described = cache(lambda: document(phases))
+    openapi_document = cache(lambda: document(phases))
     return Starlette(
         routes=[
             Route("/status", lambda _: Json(v1.status(*snapshot(), proxies()))),
-            Route("/members", shows(v1.members)),
+            Route("/members", json_handler(v1.members)),
             Route("/findings", lambda _: Json(v1.findings(*snapshot(), proxies()))),
-            Route("/backups", shows(v1.backups)),
-            Route("/logs", written),
-            Route("/leftovers/snapshot", left_behind),
-            Route("/events", happened),
-            Route("/orders/{id}", lambda request: _order(request, events, snapshot)),
-            Route("/incidents", summarised),
-            Route("/watch", followed),
-            Route("/whoami", known),
-            Route("/record", recorded),
-            Route("/targets", shows(v1.targets)),
+            Route("/backups", json_handler(v1.backups)),
+            Route("/logs", get_logs),
+            Route("/leftovers/snapshot", get_leftover_snapshot),
+            Route("/events", get_events),
+            Route("/orders/{id}", lambda request: _order_response(request, events, snapshot)),
+            Route("/incidents", get_incidents),
+            Route("/watch", get_watch),
+            Route("/whoami", get_whoami),
+            Route("/record", get_record),
+            Route("/targets", json_handler(v1.targets)),
             Route("/measurements", lambda _: Json(measured())),
-            Route("/operations", lambda _: Json({"operations": list(map(_described, OPERATIONS))})),
-            *(Route(_path(one), asking_for(one), methods=["POST"]) for one in OPERATIONS),
-            *(Route(f"{_path(one)}/dry-run", trying(one)) for one in OPERATIONS if one.dry_run),
-            Route("/operations/restore/leased-keys", leased_keys),
-            Route("/openapi.json", lambda _: Json(described())),
+            Route(
+                "/operations",
+                lambda _: Json({"operations": list(map(_describe_operation, OPERATIONS))}),
+            ),
+            *(
+                Route(_path(operation), operation_handler(operation), methods=["POST"])
+                for operation in OPERATIONS
+            ),
+            *(
+                Route(f"{_path(operation)}/dry-run", dry_run_handler(operation))
+                for operation in OPERATIONS
+                if operation.dry_run
+            ),
+            Route("/operations/restore/leased-keys", get_leased_keys),
+            Route("/openapi.json", lambda _: Json(openapi_document())),
         ],
-        exception_handlers={HTTPException: _problem, Refused: _refused, 500: _broken},
+        exception_handlers={
+            HTTPException: _handle_http_error,
+            Refused: _handle_refusal,
+            500: _handle_internal_error,
+        },
     )
 
 
-def _accepted(answer: AnswerOperator, events: EventLog) -> Response:
+def _accepted_response(answer: AnswerOperator, events: EventLog) -> Response:
     """Return the response to an accepted request, with its ID once the history has it."""
     order_id = events.await_order_id(answer.number, LOG_SECONDS)
     return Json({"text": answer.text, **({"order": order_id} if order_id else {})}, status_code=202)
 
 
-def _order(request: Request, events: EventLog, snapshot: Snapshot) -> Response:
+def _order_response(request: Request, events: EventLog, snapshot: Snapshot) -> Response:
     """Return the state of the request whose ID is in the path.  Raises Refused if it is unknown."""
     order_id = request.path_params["id"]
-    if found := events.order_state(order_id):
-        return Json({"state": found[0], "result": found[1]})
+    if state_and_result := events.order_state(order_id):
+        return Json({"state": state_and_result[0], "result": state_and_result[1]})
     model, _ = snapshot()
     if model.may_change_record and order_id.startswith(f"{model.record.epoch}."):
         # A scheduler drops one of its own requests only after it has ended.
@@ -185,7 +201,7 @@ def _path(operation: Operation) -> str:
     return f"/operations/{operation.name}"
 
 
-def _described(operation: Operation) -> dict[str, Any]:
+def _describe_operation(operation: Operation) -> dict[str, Any]:
     return {
         "name": operation.name,
         "summary": operation.summary,
@@ -194,35 +210,35 @@ def _described(operation: Operation) -> dict[str, Any]:
     }
 
 
-def _told(request: Request, operation: Operation) -> dict[str, Any]:
-    """What the query says of the operation's parameters, each as its schema has it."""
-    told, wanted = request.query_params, operation.parameters()
-    if missing := [name for name in wanted["required"] if name not in told]:
+def _query_parameters(request: Request, operation: Operation) -> dict[str, Any]:
+    """Return the operation's parameters from the query string, with the schema's defaults."""
+    query = request.query_params
+    parameters = operation.parameters()
+    if missing := [name for name in parameters["required"] if name not in query]:
         raise HTTPException(400, f"{missing[0]!r} is missing: add it as ?{missing[0]}=…")
     values: dict[str, Any] = {}
-    for name, schema in wanted["properties"].items():
+    for name, schema in parameters["properties"].items():
         if schema["type"] == "array":
-            values[name] = told.getlist(name)
-        elif schema["type"] == "boolean" and name in told:
-            if told[name] not in ("true", "false"):
+            values[name] = query.getlist(name)
+        elif schema["type"] == "boolean" and name in query:
+            if query[name] not in ("true", "false"):
                 raise HTTPException(400, f"{name!r} must be true or false")
-            values[name] = told[name] == "true"
+            values[name] = query[name] == "true"
         else:
-            values[name] = told.get(name, schema.get("default"))
+            values[name] = query.get(name, schema.get("default"))
     return values
 
 
-def _since(request: Request, events: EventLog) -> tuple[list[Entry], int]:
-    """The events that are wanted, as `EventLog.since` has them.  Browsers that come back say in a
-    header which one they heard last."""
-    given = request.query_params.get("after", request.headers.get("Last-Event-ID"))
+def _requested_events(request: Request, events: EventLog) -> tuple[list[Entry], int]:
+    """Return `EventLog.since` for the ID in `?after=`, or in a reconnecting browser's header."""
+    last_id = request.query_params.get("after", request.headers.get("Last-Event-ID"))
     try:
-        return events.since(given)
+        return events.since(last_id)
     except ValueError as error:
         raise HTTPException(400, f"after: {error}") from None
 
 
-def _problem(request: Request, error: Exception) -> Response:
+def _handle_http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     detail = error.detail
     if error.status_code == 404:
@@ -233,10 +249,10 @@ def _problem(request: Request, error: Exception) -> Response:
     return Problem(error.status_code, detail, error.headers)
 
 
-def _refused(_: Request, error: Exception) -> Response:
+def _handle_refusal(_: Request, error: Exception) -> Response:
     assert isinstance(error, Refused)
     return Problem(error.status, str(error), error.headers)
 
 
-def _broken(_request: Request, _error: Exception) -> Response:
+def _handle_internal_error(_request: Request, _error: Exception) -> Response:
     return Problem(500, "internal error: see this scheduler's log")

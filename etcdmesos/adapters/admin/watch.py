@@ -21,77 +21,82 @@ MOST_FOLLOWERS = 32
 
 
 TICK = 0.5
-"""Seconds between two looks at what is new."""
+"""Seconds between two checks for new events and a changed status."""
 
 
 HEARTBEAT = 5.0
-"""At most so many seconds pass in silence."""
+"""A stream that has been silent for this many seconds sends a comment."""
 
 
 RETRY = 1000
-"""Milliseconds after which browsers come back when the stream was cut."""
+"""The time after which a browser reconnects to an interrupted stream."""
 
 
 class Watch:
-    """All of its coroutines run in the server's loop."""
+    """Serves the streams of GET /v1/watch.  All its coroutines run in the server's event loop."""
 
     def __init__(self, status: Callable[[], Any], events: EventLog) -> None:
         """`status` gives the body of GET /v1/status."""
         self._status = status
         self._events = events
-        self._followers = 0
-        self._text = ""
-        self._looked_at = -TICK
+        self._open_streams = 0
+        self._cached_status = ""
+        self._cached_at = -TICK
 
     @property
     def full(self) -> bool:
-        """Whether nobody else may follow now."""
-        return self._followers >= MOST_FOLLOWERS
+        """Return whether the limit of open streams is reached."""
+        return self._open_streams >= MOST_FOLLOWERS
 
     def stream(
         self, missed: tuple[list[Entry], int], *, status: bool, events: bool
     ) -> StreamingResponse:
-        """The events that were missed, as `EventLog.since` has them, and new ones; and the status
-        whenever it is another one."""
+        """Return a response that streams the status whenever it changes, the events, or both.
+
+        The events start with `missed`, which is a result of `EventLog.since`.
+        """
         return _Stream(self, self._messages(*missed, status=status, events=events))
 
     async def _messages(
-        self, entries: list[Entry], place: int, *, status: bool, events: bool
+        self, entries: list[Entry], position: int, *, status: bool, events: bool
     ) -> AsyncIterator[str]:
         yield f"retry: {RETRY}\n\n"
-        shown, silent, sent = "", 0.0, 0
-        # Whoever comes may have been told of something newer than what others were shown last.
-        self._looked_at = -TICK
+        sent_status = ""
+        silent_seconds = 0.0
+        sent_position = 0
+        # Expire the cached status, because a new client may already have seen a newer one.
+        self._cached_at = -TICK
         while True:
-            said = ""
-            if status and (text := await self._latest()) != shown:
-                shown = text
-                said += f"event: status\ndata: {text}\n\n"
+            chunk = ""
+            if status and (text := await self._current_status()) != sent_status:
+                sent_status = text
+                chunk += f"event: status\ndata: {text}\n\n"
             for entry in entries if events else ():
                 # A repeat has no id, so that a client that reconnects does not go back to it.
-                new = entry.place > sent
-                said += f"id: {entry.shown_id}\nevent: event\n" if new else "event: repeat\n"
-                said += f"data: {json_line(entry.shown())}\n\n"
-            silent = 0.0 if said else silent + TICK
-            if silent >= HEARTBEAT:
-                said, silent = ": nothing new\n\n", 0.0
-            if said:
-                yield said
+                new = entry.place > sent_position
+                chunk += f"id: {entry.shown_id}\nevent: event\n" if new else "event: repeat\n"
+                chunk += f"data: {json_line(entry.shown())}\n\n"
+            silent_seconds = 0.0 if chunk else silent_seconds + TICK
+            if silent_seconds >= HEARTBEAT:
+                chunk = ": nothing new\n\n"
+                silent_seconds = 0.0
+            if chunk:
+                yield chunk
             await asyncio.sleep(TICK)
-            sent = place
-            entries, place = self._events.news(place)
+            sent_position = position
+            entries, position = self._events.news(position)
 
-    async def _latest(self) -> str:
-        """The status, worked out once for all who follow."""
+    async def _current_status(self) -> str:
+        """Return the status as JSON.  It is cached for one TICK, and shared by all streams."""
         now = asyncio.get_running_loop().time()
-        if now - self._looked_at >= TICK:
-            self._looked_at = now
-            self._text = await run_in_threadpool(lambda: json_line(self._status()))
-        return self._text
+        if now - self._cached_at >= TICK:
+            self._cached_at = now
+            self._cached_status = await run_in_threadpool(lambda: json_line(self._status()))
+        return self._cached_status
 
 
 class _Stream(StreamingResponse):
-    """Counts among those of its Watch for as long as it lasts."""
+    """A streaming response that counts towards its Watch's limit while it is open."""
 
     def __init__(self, watch: Watch, messages: AsyncIterator[str]) -> None:
         super().__init__(
@@ -100,8 +105,8 @@ class _Stream(StreamingResponse):
         self._watch = watch
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        self._watch._followers += 1
+        self._watch._open_streams += 1
         try:
             await super().__call__(scope, receive, send)
         finally:
-            self._watch._followers -= 1
+            self._watch._open_streams -= 1

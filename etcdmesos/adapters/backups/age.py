@@ -34,7 +34,7 @@ class NotDecrypted(EtcdMesosError):
 
 
 def public_key(text: str) -> str:
-    """`text` in its usual spelling, if it is a public key.  Raises BadUsage."""
+    """Return the public key `text` in canonical form.  Raises BadUsage if it is not one."""
     try:
         return str(pyrage.x25519.Recipient.from_str(text))
     except pyrage.RecipientError:
@@ -48,7 +48,7 @@ def new_key_file() -> str:
 
 
 def public_key_of(private: str) -> str:
-    """The public key that belongs to a private one.  Raises BadUsage."""
+    """Return the public key that belongs to a private one.  Raises BadUsage."""
     try:
         return str(pyrage.x25519.Identity.from_str(private).to_public())
     except pyrage.IdentityError:
@@ -57,12 +57,12 @@ def public_key_of(private: str) -> str:
 
 @frozen(kw_only=True)
 class PrivateKeys:
-    """Where private keys come from.  By default there are none."""
+    """A source of private keys.  By default there are none."""
 
     read: Callable[[], Sequence[str]] = field(default=tuple, repr=False)
     """Called for each decryption, so a changed file takes effect at once.  May raise BadUsage."""
     advice: str = "set -backup-private-key-file"
-    """What the operator must do if there are none."""
+    """The instruction for the operator if there are no keys."""
 
 
 NO_KEYS = PrivateKeys()
@@ -71,13 +71,13 @@ NO_KEYS = PrivateKeys()
 def encrypt(
     blocks: Iterable[bytes], size: int, recipients: Sequence[str]
 ) -> tuple[int, Iterator[bytes]]:
-    """Encrypt `size` bytes for these public keys: the size of the result, and its blocks.
+    """Encrypt `size` bytes for these public keys, and return the result's size and blocks.
 
     The first blocks are read at once, because the length of age's header varies.  Whatever `blocks`
-    raises is passed on, and the result is then no complete age file.
+    raises is passed on, and the result is then an incomplete age file.
     """
-    keys = [pyrage.x25519.Recipient.from_str(one) for one in recipients]
-    stream = _through(lambda pipe: pyrage.encrypt_io(pipe, pipe, keys), blocks)
+    keys = [pyrage.x25519.Recipient.from_str(recipient) for recipient in recipients]
+    stream = _pipe_through(lambda pipe: pyrage.encrypt_io(pipe, pipe, keys), blocks)
     start = b""
     while (header := _HEADER.match(start)) is None:
         start += next(stream)
@@ -89,39 +89,41 @@ def encrypt(
 def decrypt(
     blocks: Iterable[bytes], keys: PrivateKeys, name: str, recipients: Sequence[str] = ()
 ) -> Iterator[bytes]:
-    """The plaintext of the file `name`.  Raises NoKey, NotDecrypted and whatever `blocks` raises.
+    """Yield the plaintext of the file `name`.  Raises NoKey, NotDecrypted and errors of `blocks`.
 
     `recipients` are the public keys that it was encrypted for, if they are known.  Without them a
-    damaged header cannot be told from a wrong key.
+    damaged header looks like a wrong key.
     """
-    wanted = f"{name} is encrypted and needs a private key"
+    message = f"{name} is encrypted and needs a private key"
     if recipients:
-        wanted += f" for {' or '.join(recipients)}"
-    wrong = NoKey(f"{wanted}: add it to -backup-private-key-file, which has no matching key")
+        message += f" for {' or '.join(recipients)}"
+    wrong_key_error = NoKey(
+        f"{message}: add it to -backup-private-key-file, which has no matching key"
+    )
     try:
-        private = keys.read()
+        private_keys = keys.read()
     except BadUsage as error:
-        raise NoKey(f"{wanted}: {error}") from None
-    if not private:
-        raise NoKey(f"{wanted}: {keys.advice}")
-    if recipients and not set(recipients) & set(map(public_key_of, private)):
-        raise wrong
-    identities = [pyrage.x25519.Identity.from_str(one) for one in private]
+        raise NoKey(f"{message}: {error}") from None
+    if not private_keys:
+        raise NoKey(f"{message}: {keys.advice}")
+    if recipients and not set(recipients) & set(map(public_key_of, private_keys)):
+        raise wrong_key_error
+    identities = [pyrage.x25519.Identity.from_str(key) for key in private_keys]
     try:
-        yield from _through(lambda pipe: pyrage.decrypt_io(pipe, pipe, identities), blocks)
+        yield from _pipe_through(lambda pipe: pyrage.decrypt_io(pipe, pipe, identities), blocks)
     except _AgeFailed as error:
         if not recipients and "no matching keys" in str(error).lower():
-            raise wrong from None
+            raise wrong_key_error from None
         raise NotDecrypted("is damaged: it cannot be decrypted") from None
 
 
 def plaintext(blocks: Iterator[bytes], keys: PrivateKeys, name: str) -> Iterator[bytes]:
-    """`blocks`, decrypted if they are encrypted.  Raises what `decrypt` raises."""
+    """Yield `blocks`, decrypted if they are encrypted.  Raises the same errors as `decrypt`."""
     start = b""
     while len(start) < len(MAGIC) and (block := next(blocks, b"")):
         start += block
-    whole = itertools.chain([start], blocks)
-    yield from decrypt(whole, keys, name) if start.startswith(MAGIC) else whole
+    all_blocks = itertools.chain([start], blocks)
+    yield from decrypt(all_blocks, keys, name) if start.startswith(MAGIC) else all_blocks
 
 
 # pyrage reads from one file and writes to another in a single call.  To get an iterator, that call
@@ -132,9 +134,12 @@ class _AgeFailed(EtcdMesosError):
     """pyrage raised an error."""
 
 
-def _through(run: Callable[[_Pipe], None], blocks: Iterable[bytes]) -> Generator[bytes, None, None]:
-    """What `run` writes while it reads `blocks`."""
-    pipe, source = _Pipe(), filter(None, blocks)
+def _pipe_through(
+    run: Callable[[_Pipe], None], blocks: Iterable[bytes]
+) -> Generator[bytes, None, None]:
+    """Call `run` on a thread, feed it `blocks`, and yield the data that it writes."""
+    pipe = _Pipe()
+    source = filter(None, blocks)
     threading.Thread(target=pipe.serve, args=(run,), name="age", daemon=True).start()
     try:
         while True:
@@ -151,29 +156,31 @@ def _through(run: Callable[[_Pipe], None], blocks: Iterable[bytes]) -> Generator
 
 
 class _Pipe:
-    """Both of pyrage's files.  Whenever it needs more input, it hands over what it has written."""
+    """Acts as pyrage's input and output file.  It sends its output whenever it needs more input."""
 
     def __init__(self) -> None:
         self.input = queue.SimpleQueue[bytes | None]()
         """b"" is the end of the input; None abandons the work."""
         self.output = queue.SimpleQueue[tuple[bytes, bool]]()
-        """What was written, and whether that is all."""
+        """Pairs of the data that pyrage has written, and whether it has finished."""
         self.failure: str | None = None
         self._unread = io.BytesIO()
         self._written: list[bytes] = []
         self._abandoned = False
 
     def serve(self, run: Callable[[_Pipe], None]) -> None:
+        """Call `run` with this pipe, save its error if it fails, and send the final output."""
         try:
             run(self)
         except BaseException as error:  # a panic in Rust is no Exception
             self.failure = str(error)
-        self._hand_over(finished=True)
+        self._send_output(finished=True)
 
     def read(self, size: int) -> bytes:
+        """Return up to `size` bytes.  If none are left, send the output and wait for a block."""
         if data := self._unread.read(size):
             return data
-        self._hand_over(finished=False)
+        self._send_output(finished=False)
         if self._abandoned or (block := self.input.get()) is None:
             self._abandoned = True
             raise EOFError
@@ -185,8 +192,8 @@ class _Pipe:
         return len(data)
 
     def flush(self) -> None:
-        """Nothing is buffered beyond the next read."""
+        """Do nothing: the output is sent when more input is needed."""
 
-    def _hand_over(self, *, finished: bool) -> None:
+    def _send_output(self, *, finished: bool) -> None:
         self.output.put((b"".join(self._written), finished))
         self._written.clear()

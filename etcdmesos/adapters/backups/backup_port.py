@@ -35,7 +35,7 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port, WorkerClosed
 
 
 class BackupPort(Port):
-    """A CommandPort for everything that is asked of the target."""
+    """A CommandPort for the commands that read or change the backup target."""
 
     carries_out = (
         ReadCatalogue,
@@ -69,14 +69,15 @@ class BackupPort(Port):
         self._opened: tuple[Target, BackupRepository] | None = None
 
     def _carry_out(self, command: Command) -> Event:
-        target, repository = self._target()
+        target, repository = self._open_target()
         event = carry_out(command, target, repository)
         if isinstance(event, CatalogueRead):
             with contextlib.suppress(WorkerClosed):
-                self._worker.do(repository.save_index)  # after the answer, which a reseed may await
+                # Save the index after this event is posted, because a reseed may be waiting for it.
+                self._worker.do(repository.save_index)
         return event
 
-    def _target(self) -> tuple[Target, BackupRepository]:
+    def _open_target(self) -> tuple[Target, BackupRepository]:
         if self._opened is None:
             target = self._opener()
             self._opened = (
@@ -87,16 +88,16 @@ class BackupPort(Port):
 
 
 def carry_out(command: Command, target: Target, repository: BackupRepository) -> Event:
-    """Do what `command` asks of the target, and say what came of it.  Raises TargetFailed."""
+    """Execute `command` at the target, and return the resulting event.  Raises TargetFailed."""
     match command:
         case ReadCatalogue():
             return CatalogueRead(catalogue=repository.catalogue())
         case PrepareUpload():
             name = repository.new_name(command.origin, command.generation, command.epoch)
-            way = target.prepare_upload(
+            upload_target = target.prepare_upload(
                 name + SNAPSHOT_SUFFIX, size=command.size, seconds=command.seconds
             )
-            return UploadPrepared(name=name, taken_at=taken_at(name), way=way)
+            return UploadPrepared(name=name, taken_at=taken_at(name), way=upload_target)
         case VerifyBackup(manifest=manifest):
             target.finish(manifest.name + SNAPSHOT_SUFFIX, command.way, command.tags)
             repository.count(manifest, seconds=command.seconds)
@@ -115,7 +116,8 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
                 repository.log.mark(backup, command.suspect)
             return CommandDone(command=command)
         case AbandonBackup(name=name):
-            # Its being counted may have been given up by then, and done all the same.
+            # The verification may have succeeded after the scheduler stopped waiting for it.  A
+            # backup with a manifest is complete, so keep it.
             if name + MANIFEST_SUFFIX not in target.files():
                 target.abandon(name + SNAPSHOT_SUFFIX, command.way)
             return CommandDone(command=command)

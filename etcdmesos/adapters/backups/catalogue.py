@@ -44,10 +44,10 @@ log = get_logger(__name__)
 
 STAMP = "%Y%m%dT%H%M%SZ"
 NEWEST = 2
-"""So many manifests of each framework are never taken from a cache."""
+"""The number of each framework's newest manifests that are never taken from a cache."""
 FEW = 4
-"""The index may lack so many files."""
-_MANIFEST_BYTES = 64 * 1024
+"""The index is rewritten when it lacks more files than this."""
+_MAX_MANIFEST_BYTES = 64 * 1024
 
 Unreadable = BadManifest | NotThere | Withheld
 
@@ -62,13 +62,16 @@ class Recheck(NamedTuple):
 
     manifests: Collection[str]
     snapshots: Collection[str]
-    """These are only opened."""
+    """The backups whose snapshots are opened, but not read, to see whether they are available."""
 
 
 @define
 class CatalogueCache:
-    """What a process has read in one folder.  Threads may share it: the mappings are only ever
-    replaced, and a lost update costs only requests."""
+    """The manifests and drill results that this process has read from one folder.
+
+    Threads may share it: the mappings are only ever replaced, and a lost update costs only
+    requests.
+    """
 
     files: Mapping[str, _File] = field(factory=dict)
     unreadable: Mapping[str, Unreadable] = field(factory=dict)
@@ -77,7 +80,7 @@ class CatalogueCache:
 
 
 class CatalogueReader:
-    """May be used from one thread at a time."""
+    """Lists one cluster's backups.  Use an instance from one thread at a time."""
 
     def __init__(self, target: Target, cluster: str, cache: CatalogueCache) -> None:
         self._target = target
@@ -87,13 +90,14 @@ class CatalogueReader:
         """The files of the last listing."""
 
     def read(self, now: float, only: Recheck | None = None) -> Catalogue:
-        """Raises TargetFailed.  A single unreadable manifest makes its backup broken.  If the
-        target withholds all of them, the credentials are at fault."""
+        """List the target, and return the catalogue of backups.  Raises TargetFailed.
+
+        A single unreadable manifest makes its backup broken.  If the target withholds all of them,
+        the credentials are at fault.
+        """
         self.listed = listed = frozenset(self._target.files())
-        manifests, snapshots = (
-            _backups_with(MANIFEST_SUFFIX, listed),
-            _backups_with(SNAPSHOT_SUFFIX, listed),
-        )
+        manifests = _backups_with(MANIFEST_SUFFIX, listed)
+        snapshots = _backups_with(SNAPSHOT_SUFFIX, listed)
         files, unreadable = self._load(manifests, only)
         unreadable |= self._unreadable_snapshots(only)
         snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
@@ -104,17 +108,17 @@ class CatalogueReader:
             if isinstance(e, NotThere)
         }
         decoded = [file.decoded for file in files.values()]
-        readable = [found for found in decoded if isinstance(found, Manifest)]
+        readable = [document for document in decoded if isinstance(document, Manifest)]
         withheld = [error for error in unreadable.values() if isinstance(error, Withheld)]
         if withheld and not readable:
             raise Withheld(str(withheld[0]))
-        self._remember(files, unreadable)
-        counted = {manifest.name: manifest for manifest in readable if manifest.name in snapshots}
+        self._update_cache(files, unreadable)
+        complete = {manifest.name: manifest for manifest in readable if manifest.name in snapshots}
         return Catalogue(
-            backups=newest_first(counted.values()),
-            drills={d.backup: d for d in decoded if isinstance(d, Drill) and d.backup in counted},
+            backups=newest_first(complete.values()),
+            drills={d.backup: d for d in decoded if isinstance(d, Drill) and d.backup in complete},
             unfinished=tuple((name, taken_at(name)) for name in sorted(snapshots - manifests)),
-            broken=tuple(sorted(manifests - counted.keys())),
+            broken=tuple(sorted(manifests - complete.keys())),
             uninstalled=uninstalled.marked_origins(listed),
             read_at=now,
         )
@@ -123,7 +127,11 @@ class CatalogueReader:
         """Write the index if it lacks more than a few files, or has one that is unreadable now."""
         cache = self._cache
         newest = set(
-            self._files_of(_newest(_in_order(_backups_with(MANIFEST_SUFFIX, self.listed))))
+            self._metadata_files(
+                _newest_per_framework(
+                    _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed))
+                )
+            )
         )
         files = {
             name: content
@@ -141,98 +149,110 @@ class CatalogueReader:
     def _load(
         self, backups: Collection[str], only: Recheck | None
     ) -> tuple[dict[str, _File], dict[str, Unreadable]]:
-        """The manifests and drill results of these backups, and those that cannot be read."""
-        in_order = _in_order(backups)
-        wanted = list(self._files_of(in_order))
+        """Return these backups' manifests and drill results, and the errors of unreadable ones."""
+        in_order = _sorted_newest_first(backups)
+        wanted = list(self._metadata_files(in_order))
         known: dict[str, _File | Unreadable] = {**self._cache.files, **self._cache.unreadable}
-        again = self._retried(only)
+        to_reread = self._files_to_retry(only)
         if only is None:
-            again.update(self._files_of(_newest(in_order)))
+            to_reread.update(self._metadata_files(_newest_per_framework(in_order)))
         else:
-            again.update(name + MANIFEST_SUFFIX for name in only.manifests)
-        known |= self._from_index([file for file in wanted if not (file in known or file in again)])
-        known |= self._from_target([file for file in wanted if file in again or file not in known])
-        found = [(file, known[file]) for file in wanted]
+            to_reread.update(name + MANIFEST_SUFFIX for name in only.manifests)
+        known |= self._from_index(
+            [file for file in wanted if not (file in known or file in to_reread)]
+        )
+        known |= self._from_target(
+            [file for file in wanted if file in to_reread or file not in known]
+        )
+        results = [(file, known[file]) for file in wanted]
         return (
-            {file: result for file, result in found if isinstance(result, _File)},
-            {file: result for file, result in found if not isinstance(result, _File)},
+            {file: result for file, result in results if isinstance(result, _File)},
+            {file: result for file, result in results if not isinstance(result, _File)},
         )
 
-    def _retried(self, only: Recheck | None) -> set[str]:
-        """The unreadable files that are tried again."""
+    def _files_to_retry(self, only: Recheck | None) -> set[str]:
+        """Return the unreadable files to try again: all of them, or the latest in a recheck."""
         files = sorted(self._cache.unreadable)
         return set(files if only is None else files[-NEWEST:])
 
     def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
-        """Those that are listed, but cannot be opened."""
-        known = self._cache.unreadable
-        again = self._retried(only) | {
+        """Return the error for each listed snapshot that is known or found to be unavailable."""
+        cached_errors = self._cache.unreadable
+        to_open = self._files_to_retry(only) | {
             name + SNAPSHOT_SUFFIX for name in (only.snapshots if only else ())
         }
-        found = {}
-        for name in sorted(_backups_with(SNAPSHOT_SUFFIX, self.listed & {*known, *again})):
+        errors = {}
+        for name in sorted(
+            _backups_with(SNAPSHOT_SUFFIX, self.listed & {*cached_errors, *to_open})
+        ):
             file = name + SNAPSHOT_SUFFIX
-            if error := self._open(file) if file in again else known[file]:
-                found[file] = error
-        return found
+            if error := self._try_open(file) if file in to_open else cached_errors[file]:
+                errors[file] = error
+        return errors
 
-    def _open(self, file: str) -> Unreadable | None:
+    def _try_open(self, file: str) -> Unreadable | None:
+        """Return why `file` cannot be opened, or None if it can."""
         try:
-            self._content(file, 0)
+            self._read_up_to(file, 0)
         except (NotThere, Withheld) as error:
             return error
         return None
 
-    def _remember(self, files: Mapping[str, _File], unreadable: Mapping[str, Unreadable]) -> None:
+    def _update_cache(
+        self, files: Mapping[str, _File], unreadable: Mapping[str, Unreadable]
+    ) -> None:
+        """Replace the cache's content, and warn of unreadable manifests if there is a change."""
         ignored = [
             error
             for file, error in unreadable.items()
             if file.endswith(MANIFEST_SUFFIX) and not isinstance(error, NotThere)
         ]
         if ignored and unreadable.keys() != self._cache.unreadable.keys():
-            # In one line, because a store may have archived all that are older than a month.
+            # Log a single line, because a store may have archived all backups older than a month.
             log.warning(
                 "backups are ignored", extra={"count": len(ignored), "reason": str(ignored[0])}
             )
         self._cache.files, self._cache.unreadable = files, unreadable
 
-    def _files_of(self, backups: Sequence[str]) -> Iterator[str]:
+    def _metadata_files(self, backups: Sequence[str]) -> Iterator[str]:
+        """Return the names of these backups' manifests and drill results in the last listing."""
         files = (name + suffix for name in backups for suffix in (MANIFEST_SUFFIX, DRILL_SUFFIX))
         return (file for file in files if file in self.listed)
 
     def _from_index(self, files: Sequence[str]) -> dict[str, _File]:
+        """Return the index's valid copies of `files`.  For a single file it saves no request."""
         if len(files) < 2 or index.INDEX not in self.listed:
             return {}
-        copies, found = {}, {}
+        copies, decoded = {}, {}
         with contextlib.suppress(TargetFailed):
-            copies = index.decode(self._content(index.INDEX, index.MAX_INDEX_BYTES))
+            copies = index.decode(self._read_up_to(index.INDEX, index.MAX_INDEX_BYTES))
         self._cache.indexed = frozenset(copies)
         for file in copies.keys() & files:
             with contextlib.suppress(BadManifest):
-                found[file] = self._decode(file, copies[file])
-        return found
+                decoded[file] = self._decode(file, copies[file])
+        return decoded
 
     def _from_target(self, files: Sequence[str]) -> dict[str, _File | Unreadable]:
         return dict(zip(files, read_each(files, self._fetch), strict=True))
 
     def _fetch(self, file: str) -> _File | Unreadable:
         try:
-            return self._decode(file, self._content(file, _MANIFEST_BYTES))
+            return self._decode(file, self._read_up_to(file, _MAX_MANIFEST_BYTES))
         except (BadManifest, NotThere, Withheld) as error:
             return error
 
     def _decode(self, file: str, content: bytes) -> _File:
-        """Raises BadManifest."""
+        """Decode a manifest or a drill result, depending on the suffix.  Raises BadManifest."""
         if name := backup_name_of_file(file, MANIFEST_SUFFIX):
-            if len(content) > _MANIFEST_BYTES:
+            if len(content) > _MAX_MANIFEST_BYTES:
                 raise BadManifest(f"the manifest of {name} is too long")
             return _File(content, decode(content, self._cluster, name))
         if (drill := drills.decode(content, backup_name_of_file(file, DRILL_SUFFIX))) is None:
             raise BadManifest(f"{file} cannot be read")
         return _File(content, drill)
 
-    def _content(self, file: str, limit: int) -> bytes:
-        """Stops reading once it has more than `limit` bytes."""
+    def _read_up_to(self, file: str, limit: int) -> bytes:
+        """Return the content of `file`, but stop reading once it exceeds `limit` bytes."""
         content = bytearray()
         with self._target.read(file, seconds=SHORT.total) as blocks:
             for block in blocks:
@@ -243,16 +263,19 @@ class CatalogueReader:
 
 
 def _backups_with(suffix: str, files: Collection[str]) -> set[str]:
+    """Return the names of the backups that have a file with `suffix` among `files`."""
     return {backup_name_of_file(file, suffix) for file in files if file.endswith(suffix)} - {""}
 
 
-def _in_order(backups: Collection[str]) -> list[str]:
-    """Newest first, as far as the names tell."""
+def _sorted_newest_first(backups: Collection[str]) -> list[str]:
+    """Sort backups by their names alone, newest first."""
     return sorted(backups, key=lambda name: (backup_name_order(name), name), reverse=True)
 
 
-def _newest(in_order: Sequence[str]) -> list[str]:
-    seen, newest = Counter[str](), []
+def _newest_per_framework(in_order: Sequence[str]) -> list[str]:
+    """Return each framework's first UNCACHED_MANIFESTS backups from a list sorted newest first."""
+    seen = Counter[str]()
+    newest = []
     for name in in_order:
         seen[origin := origin_in(name)] += 1
         if seen[origin] <= NEWEST:
@@ -261,7 +284,7 @@ def _newest(in_order: Sequence[str]) -> list[str]:
 
 
 def taken_at(name: str) -> float:
-    """Unix time that a backup's name says; 0 when it says none."""
+    """Return the Unix time in a backup's name, or 0 if it has none."""
     with contextlib.suppress(ValueError):
         return float(calendar.timegm(time.strptime(name.partition("-")[0], STAMP)))
     return 0.0

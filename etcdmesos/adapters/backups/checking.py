@@ -1,4 +1,7 @@
-"""Finds out what the target really has.  Backups, segments and reseeds never wait for this."""
+"""Checks whether the files at the target are enough for a restore.
+
+Backups, segments and reseeds never wait for this.
+"""
 
 from __future__ import annotations
 
@@ -29,23 +32,25 @@ from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 OPENED = 16
-"""So many segments of a folder are opened in a check, if its listing may name deleted files."""
+"""The number of segments to open in each folder, if its listing may name deleted files."""
 
 
-class _Names:
-    """Segments, for one check.  It lists each folder once, and reads nothing."""
+class _SegmentListings:
+    """A view of the change log for one check.  It lists each folder once, and reads no segment."""
 
     def __init__(self, log: ChangeLog, unusable: Collection[str]) -> None:
         self.listed = cache(log.extents)
         self._unusable = unusable
 
     def usable(self, folder: str) -> Sequence[Extent]:
+        """Return the folder's segments, except those known to be missing or damaged."""
         listed, unusable = self.listed(folder), self._unusable
         return (
             [e for e in listed if segment_path(folder, e) not in unusable] if unusable else listed
         )
 
     def runs(self, folders: Collection[str]) -> dict[str, tuple[Extent, ...]]:
+        """Return the usable segments of each folder, merged into contiguous ranges."""
         return {folder: merge_extents(self.usable(folder)) for folder in folders}
 
     def folders(self) -> Collection[str]:
@@ -59,7 +64,7 @@ class _Names:
 
 
 class Checker:
-    """May be used from one thread at a time."""
+    """Checks that a cluster's backups are restorable.  Use it from one thread at a time."""
 
     def __init__(
         self,
@@ -83,10 +88,10 @@ class Checker:
         self._round = 0
 
     def carry_out(self, command: Command) -> Event:
-        """Raises TargetFailed."""
-        names = _Names(self._log, self._unusable)
+        """Execute ListLogs or CheckRestorable, and return the result.  Raises TargetFailed."""
+        listings = _SegmentListings(self._log, self._unusable)
         if isinstance(command, ListLogs):
-            return LogsListed(logs=names.runs(command.backups))
+            return LogsListed(logs=listings.runs(command.backups))
         assert isinstance(command, CheckRestorable)
         newest = (command.newest,) if command.newest else ()
         backups = (*newest, *command.older)
@@ -94,51 +99,68 @@ class Checker:
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
         for folder in folders if self._lists_deleted else ():
-            for extent in round_robin(names.listed(folder), self._round, OPENED):
-                self._open(folder, extent)
-        fault = self._fault(command, catalogue, names)
+            for extent in round_robin(listings.listed(folder), self._round, OPENED):
+                self._read_segment_start(folder, extent)
+        fault = self._find_fault(command, catalogue, listings)
         self._round += 1
-        return RestorableChecked(catalogue=catalogue, logs=names.runs(folders), fault=fault)
+        return RestorableChecked(catalogue=catalogue, logs=listings.runs(folders), fault=fault)
 
-    def _fault(self, command: CheckRestorable, catalogue: Catalogue, names: _Names) -> Fault | None:
+    def _find_fault(
+        self, command: CheckRestorable, catalogue: Catalogue, listings: _SegmentListings
+    ) -> Fault | None:
+        """Plan a restore, and return the first problem with its backup, log or keys, or None."""
         catalogue = evolve(catalogue, drills={})  # a failed drill has its own finding and backup
         try:
-            plan = plan_restore(RepositoryView(catalogue, names), Request(origin=command.origin))
-        except (NoSuchBackup, DamagedBackup) as refusal:
-            return Fault(str(refusal))
-        base, own_keys = plan.base, self._own_keys()
+            plan = plan_restore(RepositoryView(catalogue, listings), Request(origin=command.origin))
+        except (NoSuchBackup, DamagedBackup) as error:
+            return Fault(str(error))
+        base = plan.base
+        own_keys = self._own_public_keys()
         stored = command.stored if base.name == command.newest else None
-        of_keys = key_fault(base, command.public_keys, own_keys)
-        of_segments = self._read_some(
+        key_problem = key_fault(base, command.public_keys, own_keys)
+        segment_problem = self._check_sample_segments(
             plan,
-            names,
+            listings,
             stored,
             encrypted=bool(command.public_keys),
-            has_key=bool(own_keys) and not of_keys,
+            has_key=bool(own_keys) and not key_problem,
         )
-        of_log = log_fault(plan, names.usable(base.name), stored)
-        return of_log or of_keys or of_segments
+        log_problem = log_fault(plan, listings.usable(base.name), stored)
+        return log_problem or key_problem or segment_problem
 
-    def _own_keys(self) -> list[str] | None:
-        """The public keys for this scheduler's private ones; None if it is not given any."""
+    def _own_public_keys(self) -> list[str] | None:
+        """Return the public keys for this scheduler's private keys.
+
+        Returns None if it has no private keys, and [] if they are unreadable or invalid.
+        """
         try:
             return [age.public_key_of(private) for private in self._keys.read()] or None
         except BadUsage:
             return []
 
-    def _read_some(
-        self, plan: Plan, names: _Names, stored: Extent | None, *, encrypted: bool, has_key: bool
+    def _check_sample_segments(
+        self,
+        plan: Plan,
+        listings: _SegmentListings,
+        stored: Extent | None,
+        *,
+        encrypted: bool,
+        has_key: bool,
     ) -> Fault | None:
-        """Read the last segment and another one, and note whether they are usable.  Those after
-        `stored` may still be uploading."""
-        folder, fault = plan.base.name, None
-        listed = [e for e in names.listed(folder) if stored is None or e.until <= stored.until]
+        """Read the last segment and one other, and return a fault in their encryption, or None.
+
+        Unreadable segments are marked unusable.  Those after `stored` are skipped, because they may
+        still be uploading.
+        """
+        folder = plan.base.name
+        fault = None
+        listed = [e for e in listings.listed(folder) if stored is None or e.until <= stored.until]
         for extent in dict.fromkeys([*listed[-1:], *round_robin(listed, self._round, 1)]):
             path = segment_path(folder, extent)
             self._unusable.discard(path)
             try:
                 self._log.read(folder, plan.base.cluster_id, extent)
-                if encrypted and self._open(folder, extent) != age.MAGIC:
+                if encrypted and self._read_segment_start(folder, extent) != age.MAGIC:
                     fault = Fault(f"{path} is not encrypted")
             except (BadSegment, Withheld):
                 self._unusable.add(path)
@@ -147,11 +169,14 @@ class Checker:
                     fault = Fault(f"{path} is encrypted for other keys")
         return fault
 
-    def _open(self, folder: str, extent: Extent) -> bytes:
-        """The segment's first bytes.  Notes if it is missing."""
-        below = self._target.below(folder + LOG_SUFFIX)
+    def _read_segment_start(self, folder: str, extent: Extent) -> bytes:
+        """Return a segment's first bytes.
+
+        If it is unavailable, mark it unusable and return b"".
+        """
+        log_folder = self._target.below(folder + LOG_SUFFIX)
         try:
-            with below.read(extent.file, seconds=SHORT.total) as blocks:
+            with log_folder.read(extent.file, seconds=SHORT.total) as blocks:
                 return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
         except (NotThere, Withheld):
             self._unusable.add(segment_path(folder, extent))

@@ -16,9 +16,10 @@ from etcdmesos.adapters.http.client import BLOCK_BYTES
 def in_plaintext(
     path: Path, keys: age.PrivateKeys, *, recipients: Sequence[str] = (), work_dir: str = ""
 ) -> Iterator[Path]:
-    """`path` itself, or a decrypted copy in a private temporary folder that is deleted afterwards.
+    """Yield `path` if it is not encrypted, or else a decrypted copy in a private temporary folder.
 
-    `recipients` are those in its manifest, if it has one.  Raises NoKey, NotDecrypted and OSError.
+    `recipients` are the public keys in the backup's manifest, if it has one.  Raises NoKey,
+    NotDecrypted and OSError.
     """
     with path.open("rb") as file:
         if not recipients and file.read(len(age.MAGIC)) != age.MAGIC:

@@ -41,7 +41,7 @@ SNAPSHOT = "snapshot.db"
 
 @frozen(kw_only=True)
 class Rehearsal:
-    """What a restored backup holds, and how long it took until it served."""
+    """The result of a trial restore: the size of the data, and the duration of each step."""
 
     keys: int
     revision: int
@@ -53,7 +53,7 @@ class Rehearsal:
     log_revision: int = 0
     log_failure: str = ""
     log_matches: bool | None = None
-    """As in Drill."""
+    """The three `log_` fields have the same meaning as in Drill."""
 
     @property
     def seconds(self) -> float:
@@ -62,20 +62,22 @@ class Rehearsal:
 
 @frozen(kw_only=True)
 class Tools:
-    """What restores snapshots on this machine."""
+    """The programs and the folder for restoring snapshots on this machine."""
 
     etcd: Path
     restorer: Path | None
-    """etcdutl, before 3.5 etcdctl."""
+    """The path of etcdutl, or of etcdctl before etcd 3.5."""
     version: tuple[int, ...] = ()
-    """Of `etcd`; () if it is not known."""
+    """The version of `etcd`, or () if it is unknown."""
     folder: Path | None = None
-    """Where scratch data goes; None for the system's temporary folder."""
+    """The folder for scratch data, or None for the system's temporary folder."""
 
     def too_old_for(self, etcd_version: str) -> bool:
-        """Whether this etcd may be unable to read a snapshot of that version."""
-        theirs = tuple(int(part) for part in etcd_version.split(".")[:2] if part.isdecimal())
-        return bool(self.version) and self.version[:2] < theirs
+        """Return whether this etcd may be unable to read a snapshot taken by `etcd_version`."""
+        snapshot_version = tuple(
+            int(part) for part in etcd_version.split(".")[:2] if part.isdecimal()
+        )
+        return bool(self.version) and self.version[:2] < snapshot_version
 
 
 def rehearse(
@@ -97,27 +99,28 @@ def rehearse(
             f"it was taken with etcd {manifest.etcd_version}: set -etcd-bin to that version"
         )
 
-    logged, broken = 0, ""
+    log_revision = 0
+    log_failure = ""
 
     def fetch(path: Path) -> None:
-        nonlocal logged, broken
+        nonlocal log_revision, log_failure
         try:
             if with_log:
-                logged, broken = _extended(repository, manifest, path, seconds)
+                log_revision, log_failure = _fetch_with_log(repository, manifest, path, seconds)
             else:
                 repository.fetch(manifest, path, seconds=seconds)
         except Damaged as error:
             raise NotRestorable(str(error).removeprefix(f"{manifest.name} ")) from None
 
-    with _restored(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
-        if scratch.revision < (expected := max(manifest.revision, logged)):
+    with _restored_etcd(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
+        if scratch.revision < (expected := max(manifest.revision, log_revision)):
             raise NotRestorable(f"has revision {scratch.revision} instead of {expected}")
-        hash_compared = _has_hash(scratch.hasher, manifest.data_hash)
-        later = repository.log.newest_hash(manifest.name, logged) if logged else None
+        hash_compared = _verify_hash(scratch.hasher, manifest.data_hash)
+        log_hash = repository.log.newest_hash(manifest.name, log_revision) if log_revision else None
         try:
-            log_matches: bool | None = _has_hash(scratch.hasher, later) or None
+            log_matches: bool | None = _verify_hash(scratch.hasher, log_hash) or None
         except NotRestorable as error:
-            log_matches, broken = False, f"its change log {error}"
+            log_matches, log_failure = False, f"its change log {error}"
         return Rehearsal(
             hash_compared=hash_compared,
             keys=scratch.hasher.count_keys(),
@@ -125,29 +128,35 @@ def rehearse(
             fetch_seconds=fetch_seconds,
             restore_seconds=scratch.restore_seconds,
             start_seconds=scratch.start_seconds,
-            log_revision=logged,
-            log_failure=broken,
+            log_revision=log_revision,
+            log_failure=log_failure,
             log_matches=log_matches,
         )
 
 
-def _extended(
+def _fetch_with_log(
     repository: BackupRepository, manifest: Manifest, path: Path, seconds: float
 ) -> tuple[int, str]:
-    """Write the snapshot with as much of the log as is sound.  Returns the revision that the log
-    has led to or 0, and what is wrong with the rest."""
+    """Write the backup's snapshot to `path`, extended with the intact part of its change log.
+
+    Returns the revision reached (0 if the snapshot is unchanged), and the error in the rest of the
+    log ("" if there is none).
+    """
     request = Request(source=Source(name=manifest.name, at=END))
-    whole = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
-    last, broken = whole.revision, ""
+    full_plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
+    last = full_plan.revision
+    log_failure = ""
     while True:
         revision = last if last > manifest.revision else 0
-        plan = Plan(base=manifest, log=whole.log, revision=revision, at=0.0)
+        plan = Plan(base=manifest, log=full_plan.log, revision=revision, at=0.0)
         try:
-            made = rebuild(repository, plan, path, seconds=seconds)
+            rebuilt = rebuild(repository, plan, path, seconds=seconds)
         except LogBroken as error:
-            last, broken = min(error.last, last - 1), str(error)
+            # Try again, and stop before the damage.
+            last = min(error.last, last - 1)
+            log_failure = str(error)
         else:
-            return made.revision if made.changed else 0, broken
+            return rebuilt.revision if rebuilt.changed else 0, log_failure
 
 
 def try_snapshot(
@@ -157,23 +166,25 @@ def try_snapshot(
     cancelled: threading.Event,
     expected: DataHash | None = None,
 ) -> None:
-    """Return if etcd starts on a snapshot, and its hash does not differ from `expected`.  Raises as
-    `rehearse` does."""
+    """Check that etcd starts on a snapshot, and that its hash does not differ from `expected`.
+
+    Raises the same errors as `rehearse`.
+    """
 
     def copy(path: Path) -> None:
         content.seek(0)
         with path.open("wb") as file:
             shutil.copyfileobj(content, file)
 
-    with _restored(copy, size, tools, cancelled) as (scratch, _):
-        _has_hash(scratch.hasher, expected)
+    with _restored_etcd(copy, size, tools, cancelled) as (scratch, _):
+        _verify_hash(scratch.hasher, expected)
 
 
 @contextlib.contextmanager
-def _restored(
+def _restored_etcd(
     fetch: Callable[[Path], None], size: int, tools: Tools, cancelled: threading.Event
 ) -> Iterator[tuple[Scratch, float]]:
-    """The scratch etcd, and how many seconds `fetch` took to write the snapshot."""
+    """Yield a scratch etcd on the snapshot that `fetch` writes, and the seconds `fetch` took."""
     if tools.restorer is None:
         raise NotTried("there is no etcdutl (before 3.5: etcdctl) next to etcd or on PATH")
     etcd, tool = tools.etcd.resolve(), tools.restorer.resolve()
@@ -185,24 +196,27 @@ def _restored(
             yield scratch, seconds
 
 
-def _has_hash(hasher: Hasher, expected: DataHash | None) -> bool:
-    """True if the hashes are equal, and False if they cannot be compared, as after a compaction
-    just before the snapshot.  Raises NotRestorable if they differ."""
+def _verify_hash(hasher: Hasher, expected: DataHash | None) -> bool:
+    """Compare the restored data's hash with `expected`.  Raises NotRestorable if they differ.
+
+    Returns True if they are equal, and False if they cannot be compared, as after a compaction just
+    before the snapshot.
+    """
     if expected is None:
         return False
     try:
         if expected.compact_revision:  # the change log has no compactions
             hasher.compact(expected.compact_revision)
-        found = hasher.hash_like(expected)
+        actual = hasher.hash_like(expected)
     except GatewayError as error:
         if is_compacted(str(error)):
             return False
         raise
-    if found == expected or found.scope != expected.scope or hasher.is_unreliable(found):
-        return found == expected
+    if actual == expected or actual.scope != expected.scope or hasher.is_unreliable(actual):
+        return actual == expected
     raise NotRestorable(
         f"differs from the members' data: its hash at revision {expected.revision} is "
-        f"{found.value}, but a majority reported {expected.value}"
+        f"{actual.value}, but a majority reported {expected.value}"
     )
 
 
@@ -239,9 +253,11 @@ class DrillPort(Port):
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, DrillBackup)
-        manifest, at, began = command.manifest, self._wall_clock(), time.monotonic()
+        manifest = command.manifest
+        at = self._wall_clock()
+        began = time.monotonic()
         try:
-            found = rehearse(
+            rehearsal = rehearse(
                 self._repository(), manifest, self._tools, self._cancelled, command.seconds
             )
         except NotRestorable as error:
@@ -251,10 +267,10 @@ class DrillPort(Port):
             drill = Drill(
                 backup=manifest.name,
                 at=at,
-                seconds=round(found.seconds, 2),
-                hash_compared=found.hash_compared,
-                log_revision=found.log_revision,
-                log_failure=found.log_failure,
-                log_matches=found.log_matches,
+                seconds=round(rehearsal.seconds, 2),
+                hash_compared=rehearsal.hash_compared,
+                log_revision=rehearsal.log_revision,
+                log_failure=rehearsal.log_failure,
+                log_matches=rehearsal.log_matches,
             )
         return BackupDrilled(drill=drill)

@@ -52,7 +52,7 @@ class ForwardingBackupPort(BackupPort):
         self._address = address
         self._certificate = certificate
         self._uploads: dict[str, _Upload] = {}
-        """By the backup's name, until it is verified or abandoned."""
+        """The uploads that are not yet verified or abandoned, by the backup's name."""
 
     def _carry_out(self, command: Command) -> Event:
         match command:
@@ -73,6 +73,7 @@ class ForwardingBackupPort(BackupPort):
             upload.stop()
 
     def _prepare(self, command: PrepareUpload) -> Event:
+        """Prepare the upload at the target, but give the executor a URL on this scheduler."""
         prepared = super()._carry_out(command)
         assert isinstance(prepared, UploadPrepared)
         upload = _Upload(prepared.way, command.public_keys, command.seconds)
@@ -84,6 +85,7 @@ class ForwardingBackupPort(BackupPort):
         )
 
     def _verify(self, command: VerifyBackup) -> Event:
+        """Wait until the snapshot is forwarded, check its hash, and verify the target's copy."""
         manifest = command.manifest
         upload = self._uploads[manifest.name]
         stored = upload.result()
@@ -102,23 +104,23 @@ class ForwardingBackupPort(BackupPort):
 @frozen(kw_only=True)
 class _Stored:
     snapshot: SnapshotHash
-    """Of the plaintext that was received."""
+    """The hash of the plaintext that was received."""
     encryption: Encryption | None
     tags: tuple[str, ...]
 
 
 class _Upload:
-    """One snapshot on its way to the target, through age if there are recipients."""
+    """Forwards one snapshot to the target, and encrypts it if there are recipients."""
 
     def __init__(self, way: UploadTarget, recipients: tuple[str, ...], seconds: float) -> None:
         self.way = way
         self._recipients = recipients
-        self._until = time.monotonic() + seconds
+        self._deadline = time.monotonic() + seconds
         self._stopped = threading.Event()
         self._outcome = Future[_Stored]()
 
     def run(self, blocks: Iterator[bytes], size: int) -> None:
-        """A Receiver for the intake."""
+        """Forward the blocks that the intake receives, and save the outcome for `result`."""
         try:
             self._outcome.set_result(self._store(blocks, size))
         except EtcdMesosError as error:
@@ -131,31 +133,36 @@ class _Upload:
         self._stopped.set()
 
     def result(self) -> _Stored:
-        """Wait until the target has all of it.  Raises TargetFailed."""
+        """Wait until the target has the whole snapshot.  Raises TargetFailed."""
         try:
-            return self._outcome.result(max(0.0, self._until - time.monotonic()))
+            return self._outcome.result(max(0.0, self._deadline - time.monotonic()))
         except TimeoutError:
             raise TargetFailed("storing the backup took too long") from None
 
     def _store(self, blocks: Iterator[bytes], size: int) -> _Stored:
-        snapshot, stored = SnapshotHash(), hashlib.sha256()
-        received = self._watched(blocks, snapshot.take)
-        limits = Limits(idle=IDLE_SECONDS, total=self._until - time.monotonic())
+        snapshot = SnapshotHash()
+        ciphertext_hash = hashlib.sha256()
+        received = self._hashed_blocks(blocks, snapshot.take)
+        limits = Limits(idle=IDLE_SECONDS, total=self._deadline - time.monotonic())
         if not self._recipients:
-            tags = send(received, size, self.way, limits, go_on=self._go_on)
+            tags = send(received, size, self.way, limits, go_on=self._raise_if_cancelled)
             return _Stored(snapshot=snapshot, encryption=None, tags=tags)
-        length, sealed = age.encrypt(received, size, self._recipients)
-        sent = self._watched(sealed, stored.update)
-        tags = send(sent, length, self.way, limits, go_on=self._go_on)
-        encryption = Encryption(recipients=self._recipients, size=length, sha256=stored.hexdigest())
+        length, ciphertext = age.encrypt(received, size, self._recipients)
+        sent = self._hashed_blocks(ciphertext, ciphertext_hash.update)
+        tags = send(sent, length, self.way, limits, go_on=self._raise_if_cancelled)
+        encryption = Encryption(
+            recipients=self._recipients, size=length, sha256=ciphertext_hash.hexdigest()
+        )
         return _Stored(snapshot=snapshot, encryption=encryption, tags=tags)
 
-    def _watched(self, blocks: Iterator[bytes], take: Callable[[bytes], None]) -> Iterator[bytes]:
+    def _hashed_blocks(
+        self, blocks: Iterator[bytes], update_hash: Callable[[bytes], None]
+    ) -> Iterator[bytes]:
         for block in blocks:
-            self._go_on()
-            take(block)
+            self._raise_if_cancelled()
+            update_hash(block)
             yield block
 
-    def _go_on(self) -> None:
+    def _raise_if_cancelled(self) -> None:
         if self._stopped.is_set():
             raise UploadFailed("the upload was stopped")

@@ -1,4 +1,4 @@
-"""Writes the snapshot of a moment, from a backup and its change log."""
+"""Builds a snapshot for a point in time from a backup and its change log."""
 
 from __future__ import annotations
 
@@ -40,17 +40,17 @@ class Rebuilt:
 
     @property
     def caveat(self) -> str:
-        """How it may differ from the cluster at that moment; "" if it does not."""
+        """Describe how the snapshot may differ from the cluster at that time, or return ""."""
         return caveat(self.doubts)
 
 
 def rebuild(
     repository: BackupRepository, plan: Plan, path: Path, *, seconds: float, room: int = 0
 ) -> Rebuilt:
-    """Write the snapshot that `plan` leads to; `path` gets its name only once it is complete.
+    """Write the snapshot that `plan` describes.  It appears at `path` only once it is complete.
 
     Each backup is fetched within `seconds`.  History is left out if the file would be larger than
-    `room` bytes.  Raises Damaged, LogBroken, NoSuchBackup, TargetFailed, NoKey and OSError.
+    `max_bytes`.  Raises Damaged, LogBroken, NoSuchBackup, TargetFailed, NoKey and OSError.
     """
     base = plan.base
     if not plan.revision:
@@ -60,25 +60,35 @@ def rebuild(
         fetched, result = Path(folder) / "base.db", Path(folder) / "result.db"
         repository.fetch(base, fetched, seconds=seconds)
         try:
-            facts, alarms = facts_of(fetched), _alarms_of(fetched)
-            other_users = _other_users(plan, facts)
-            donor = _donor(repository, plan, Path(folder), seconds) if other_users else None
+            facts = facts_of(fetched)
+            alarms = _alarms_of(fetched)
+            users_differ = _needs_other_users(plan, facts)
+            users_snapshot = (
+                _fetch_snapshot_with_users(repository, plan, Path(folder), seconds)
+                if users_differ
+                else None
+            )
             doubts = Doubts(
-                other_users=other_users and donor is None,
+                other_users=users_differ and users_snapshot is None,
                 unknown_users=plan.users is not None and not plan.users.known,
                 clock_stepped=plan.time_uncertain,
             )
             revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
-            if revision == facts.revision and donor is None and not (alarms and plan.exact):
+            if (
+                revision == facts.revision
+                and users_snapshot is None
+                and not (alarms and plan.exact)
+            ):
+                # The backup needs no change.
                 fetched.replace(path)
                 return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, doubts=doubts)
             revisions = plan.log.revisions(facts.revision, revision)
-            made = rewrite(
+            written = rewrite(
                 fetched,
                 result,
                 revisions,
                 until=revision,
-                users_from=donor,
+                users_from=users_snapshot,
                 emptied=buckets_from(Origin.NOWHERE),
                 room=room,
                 verified=True,
@@ -88,22 +98,34 @@ def rebuild(
         except (Compacted, MissingRevision):
             raise not_covered_error(Moment(revision=plan.revision), [plan.log]) from None
         result.replace(path)
-    doubts = evolve(doubts, guessed_ttls=made.guessed_ttls, corrupt_alarm=_corrupt(alarms))
+    doubts = evolve(
+        doubts, guessed_ttls=written.guessed_ttls, corrupt_alarm=_has_corrupt_alarm(alarms)
+    )
     return Rebuilt(
-        revision=made.revision, size=made.size, sha256=made.sha256, changed=True, doubts=doubts
+        revision=written.revision,
+        size=written.size,
+        sha256=written.sha256,
+        changed=True,
+        doubts=doubts,
     )
 
 
 def strip(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
-    """Write a snapshot without what is never restored, and with `leases` also without those and
-    their keys.  Raises NotReadable and OSError."""
+    """Copy `snapshot` without the buckets that are never restored, such as the alarms.
+
+    If `leases` is true, leave out the leases and their keys too.  Raises NotReadable and OSError.
+    """
     if leases:
-        made = remove_leased(snapshot, to)
+        written = remove_leased(snapshot, to)
     else:
-        made = rewrite(snapshot, to, emptied=buckets_from(Origin.NOWHERE))
-    doubts = Doubts(corrupt_alarm=_corrupt(_alarms_of(snapshot)))
+        written = rewrite(snapshot, to, emptied=buckets_from(Origin.NOWHERE))
+    doubts = Doubts(corrupt_alarm=_has_corrupt_alarm(_alarms_of(snapshot)))
     return Rebuilt(
-        revision=made.revision, size=made.size, sha256=made.sha256, changed=True, doubts=doubts
+        revision=written.revision,
+        size=written.size,
+        sha256=written.sha256,
+        changed=True,
+        doubts=doubts,
     )
 
 
@@ -112,22 +134,30 @@ def _alarms_of(snapshot: Path) -> tuple[Alarm, ...]:
         return alarms_in(database.reader)
 
 
-def _corrupt(alarms: tuple[Alarm, ...]) -> bool:
+def _has_corrupt_alarm(alarms: tuple[Alarm, ...]) -> bool:
+    """Return whether there is a real CORRUPT alarm, not one that was raised to block clients."""
     return any(alarm.kind == "CORRUPT" and not is_closing(alarm) for alarm in alarms)
 
 
-def _other_users(plan: Plan, facts: Facts) -> bool:
-    """At the end of the log, a snapshot that is as new may have newer users, too."""
+def _needs_other_users(plan: Plan, facts: Facts) -> bool:
+    """Return whether the base snapshot's etcd users differ from those that `plan` must restore.
+
+    At the open end of the log, the snapshot's users may be the newer ones, and are then kept.
+    """
     users = plan.users
     if users is None or not users.differs_from(facts.users):
         return False
-    newer = plan.revision > facts.revision and not 0 < users.revision < facts.users.revision
-    return plan.exact or plan.closed or newer
+    log_is_newer = plan.revision > facts.revision and not 0 < users.revision < facts.users.revision
+    return plan.exact or plan.closed or log_is_newer
 
 
-def _donor(repository: BackupRepository, plan: Plan, folder: Path, seconds: float) -> Path | None:
-    """Another snapshot of the cluster that has the users of that moment, if there is one."""
-    path, base, users = folder / "users.db", plan.base, plan.users
+def _fetch_snapshot_with_users(
+    repository: BackupRepository, plan: Plan, folder: Path, seconds: float
+) -> Path | None:
+    """Fetch another backup that has the plan's etcd users, and return its path, or None."""
+    path = folder / "users.db"
+    base = plan.base
+    users = plan.users
     assert users is not None
     for other in plan.log.backups:
         if other != base and other.users == users:
@@ -140,12 +170,17 @@ def _donor(repository: BackupRepository, plan: Plan, folder: Path, seconds: floa
 
 
 class NotInSnapshot(EtcdMesosError):
-    """A snapshot does not have that moment; the rest of a sentence that begins with its name."""
+    """A snapshot lacks the requested point in time.
+
+    Print the message after the snapshot's name.
+    """
 
 
 def move_back(snapshot: Path, to: Path, at: Moment) -> Written:
-    """Write a snapshot that has no change log at an earlier revision of its history.  Raises
-    NotInSnapshot and OSError."""
+    """Copy `snapshot` as it was at an earlier revision, using its own history and no change log.
+
+    Raises NotInSnapshot and OSError.
+    """
     if not at.revision:
         raise NotInSnapshot(
             "has no change log, so it cannot be restored to a time: specify a revision"
@@ -153,8 +188,8 @@ def move_back(snapshot: Path, to: Path, at: Moment) -> Written:
     try:
         facts = facts_of(snapshot)
         if not facts.compacted <= at.revision <= facts.revision:
-            held = f"{max(1, facts.compacted)} to {facts.revision}"
-            raise NotInSnapshot(f"has revisions {held}, but not {at.revision}")
+            available = f"{max(1, facts.compacted)} to {facts.revision}"
+            raise NotInSnapshot(f"has revisions {available}, but not {at.revision}")
         return rewrite(snapshot, to, until=at.revision)
     except (NotReadable, MissingRevision) as error:
         raise NotInSnapshot(f"cannot be read: {error}") from None

@@ -1,4 +1,7 @@
-"""One cluster's backups at a target: listed by their manifests, read back before they count."""
+"""Lists, verifies, fetches and deletes one cluster's backups at a target.
+
+A backup is complete once it has a manifest, which is written only after the snapshot is verified.
+"""
 
 from __future__ import annotations
 
@@ -33,15 +36,15 @@ from etcdmesos.backups.manifest import (
 
 @frozen(kw_only=True)
 class Content:
-    """What was read back of a snapshot."""
+    """The size and hash of a snapshot that was read from the target."""
 
     size: int
     sha256: str
-    """Of all of it, in hex."""
+    """The hash of the whole snapshot, in hex."""
 
 
 class Damaged(TargetFailed):
-    """What lies there is not what was put there; another time it will be no better."""
+    """A stored file differs from the uploaded one.  Retrying does not help."""
 
 
 class _MissingAtTarget(TargetFailed, names.MissingBackup):
@@ -49,7 +52,7 @@ class _MissingAtTarget(TargetFailed, names.MissingBackup):
 
 
 class BackupRepository:
-    """May be used from one thread at a time."""
+    """One cluster's backups and change log.  Use an instance from one thread at a time."""
 
     def __init__(
         self,
@@ -64,15 +67,17 @@ class BackupRepository:
         `cache`."""
         self.log = ChangeLog(target, keys)
         self.with_alarms: set[str] = set()
-        """The backups that were read, and may have an alarm."""
+        """The names of the backups whose snapshots were read and may contain an etcd alarm."""
         self._keys = keys
         self._target = target
         self._wall_clock = wall_clock
         self._reader = CatalogueReader(target, cluster, cache or CatalogueCache())
 
     def new_name(self, origin: str, generation: int, epoch: int) -> str:
-        """A name for a backup begun now; none that is there already, also when the clock was put
-        back."""
+        """Return a name for a backup that starts now.
+
+        The name is not in the last listing, even if the clock was set back.
+        """
         seconds = self._wall_clock()
         while True:
             stamp = time.strftime(STAMP, time.gmtime(seconds))
@@ -99,7 +104,10 @@ class BackupRepository:
         self._reader.listed |= {drill.backup + DRILL_SUFFIX}
 
     def mark_uninstalled(self, origin: str) -> None:
-        """End the timelines of that framework, if it has any.  Raises TargetFailed."""
+        """Mark the backups of the framework `origin`, if it has any, as uninstalled.
+
+        This ends their timelines.  Raises TargetFailed.
+        """
         files = self._target.files()
         if (marker := uninstalled.marker_file_name(files, origin)) and marker not in files:
             self._target.write(marker, uninstalled.CONTENT)
@@ -108,7 +116,7 @@ class BackupRepository:
     def _snapshot(
         self, name: str, encryption: names.Encryption | None, seconds: float
     ) -> Iterator[Iterator[bytes]]:
-        """The snapshot's blocks, in plaintext.  Raises TargetFailed and NoKey."""
+        """Open a backup's snapshot as blocks of plaintext.  Raises TargetFailed and NoKey."""
         with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
             try:
                 plain = blocks
@@ -121,66 +129,73 @@ class BackupRepository:
     def read_back(
         self, name: str, *, seconds: float, encryption: names.Encryption | None = None
     ) -> Content:
-        """Read the snapshot to its end.  Raises TargetFailed; Damaged when it does not end in the
-        hash of what precedes it, as etcd's snapshots do."""
-        found = SnapshotHash()
+        """Read a backup's whole snapshot, and return its size and hash.
+
+        Raises Damaged unless it ends with etcd's integrity hash, and TargetFailed.
+        """
+        snapshot_hash = SnapshotHash()
         with self._snapshot(name, encryption, seconds) as blocks:
             for block in blocks:
-                found.take(block)
-        if not found.sound:
+                snapshot_hash.take(block)
+        if not snapshot_hash.sound:
             raise Damaged(f"{name} is damaged: its integrity hash is missing or wrong")
-        return Content(size=found.size, sha256=found.sha256)
+        return Content(size=snapshot_hash.size, sha256=snapshot_hash.sha256)
 
     def count(self, manifest: Manifest, *, seconds: float) -> None:
-        """Read the snapshot back and, if it is what `manifest` says, let it count from now on.
+        """Verify the uploaded snapshot, then write `manifest`, which completes the backup.
 
         Needs no private key.  Raises TargetFailed.
         """
         if manifest.encryption is None:
             self.check(manifest, seconds=seconds)
         else:
-            _compare(manifest.name, self._stored(manifest.name, seconds), manifest.encryption)
+            _check_size_and_hash(
+                manifest.name, self._hash_stored_file(manifest.name, seconds), manifest.encryption
+            )
         self._target.write(manifest.name + names.MANIFEST_SUFFIX, encode(manifest))
 
     def check(self, manifest: Manifest, *, seconds: float) -> None:
-        """Raises Damaged unless the snapshot is what `manifest` says; TargetFailed and NoKey."""
-        found = self.read_back(manifest.name, seconds=seconds, encryption=manifest.encryption)
-        _compare(manifest.name, found, manifest)
+        """Raise Damaged unless the snapshot matches `manifest`.  Raises TargetFailed and NoKey."""
+        actual = self.read_back(manifest.name, seconds=seconds, encryption=manifest.encryption)
+        _check_size_and_hash(manifest.name, actual, manifest)
 
-    def _stored(self, name: str, seconds: float) -> Content:
-        """The file as it is at the target."""
-        size, whole = 0, hashlib.sha256()
+    def _hash_stored_file(self, name: str, seconds: float) -> Content:
+        """Return the size and hash of a backup's snapshot file, without decrypting it."""
+        size = 0
+        digest = hashlib.sha256()
         with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
             for block in blocks:
                 size += len(block)
-                whole.update(block)
-        return Content(size=size, sha256=whole.hexdigest())
+                digest.update(block)
+        return Content(size=size, sha256=digest.hexdigest())
 
     def fetch(self, manifest: Manifest, path: Path, *, seconds: float) -> None:
-        """Write the snapshot to `path`, which has its name only once it is what `manifest` says.
-        It is for its user alone: all that is in etcd is in it.
+        """Download a snapshot in plaintext.  It appears at `path` only if it matches `manifest`.
 
-        It is written in plaintext.  Raises TargetFailed, NoKey, and OSError when it cannot be
-        written.
+        Only the owner can read the file, because it has all of etcd's data.  Raises TargetFailed,
+        NoKey, and OSError if it cannot be written.
         """
-        whole = hashlib.sha256()
+        digest = hashlib.sha256()
         partial = path.with_name(f".{path.name}.partial")
-        partial.unlink(missing_ok=True)  # of one that was killed
+        partial.unlink(missing_ok=True)  # a killed process may have left it
         try:
             with self._snapshot(manifest.name, manifest.encryption, seconds) as blocks:
-                with open(partial, "xb", opener=_private) as stream:
+                with open(partial, "xb", opener=_open_owner_only) as stream:
                     for block in blocks:
-                        whole.update(block)
+                        digest.update(block)
                         stream.write(block)
-            if whole.hexdigest() != manifest.sha256:
+            if digest.hexdigest() != manifest.sha256:
                 raise Damaged(f"{manifest.name} is damaged: its SHA-256 is wrong")
             partial.replace(path)
         finally:
             partial.unlink(missing_ok=True)
 
     def delete(self, name: str) -> None:
-        """Remove a backup and its change log.  It stops counting first, and its snapshot goes last,
-        so a deletion that was cut short is finished later.  Raises TargetFailed."""
+        """Delete a backup and its change log.  Raises TargetFailed.
+
+        The manifest goes first and the snapshot last.  An interrupted deletion thus looks like an
+        unfinished backup, which is deleted later.
+        """
         for suffix in (
             names.MANIFEST_SUFFIX,
             *([DRILL_SUFFIX] if name + DRILL_SUFFIX in self._reader.listed else []),
@@ -190,21 +205,23 @@ class BackupRepository:
         self._target.delete(name + names.SNAPSHOT_SUFFIX)
 
 
-def _compare(name: str, found: Content, expected: Manifest | names.Encryption) -> None:
-    """Raises Damaged unless size and hash are as expected."""
-    if (found.size, found.sha256) != (expected.size, expected.sha256):
+def _check_size_and_hash(name: str, actual: Content, expected: Manifest | names.Encryption) -> None:
+    """Raise Damaged unless the size and the hash are as expected."""
+    if (actual.size, actual.sha256) != (expected.size, expected.sha256):
         raise Damaged(
-            f"{name} is damaged: read {found.size} bytes with SHA-256 {found.sha256[:12]}…, "
+            f"{name} is damaged: read {actual.size} bytes with SHA-256 {actual.sha256[:12]}…, "
             f"expected {expected.size} bytes with {expected.sha256[:12]}…"
         )
 
 
-def _private(path: str, flags: int) -> int:
+def _open_owner_only(path: str, flags: int) -> int:
     return os.open(path, flags, mode=0o600)
 
 
 def named(path: str) -> Path:
-    """What the path of a `file://` address names on this host: as it stands or, if that is not
-    there, as addresses are written, with %20 for a space."""
-    plain, read = Path(path), Path(unquote(path))
-    return read if not plain.exists() and read.parent.exists() else plain
+    """Return the local path for the path of a `file://` URL.
+
+    It is percent-decoded only if the literal path is missing and the decoded one's folder exists.
+    """
+    literal, decoded = Path(path), Path(unquote(path))
+    return decoded if not literal.exists() and decoded.parent.exists() else literal

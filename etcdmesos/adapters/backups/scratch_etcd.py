@@ -34,15 +34,15 @@ from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 NAME = "drill"
 LIMIT = 600.0
-"""Seconds for the restore, and again for etcd's start, plus the time for the snapshot's size."""
+"""The timeout for the restore, and again for etcd's start.  It grows with the snapshot's size."""
 WAL_BYTES = 128 * 1024 * 1024
 """etcd reserves two log files of 64 MB."""
-_LOOK_EVERY = 0.05
-_ASK_SECONDS = 2.0
-_CLIENT, _PEER = "localhost:1", "localhost:2"
+_POLL_SECONDS = 0.05
+_REQUEST_SECONDS = 2.0
+_CLIENT_SOCKET, _PEER_SOCKET = "localhost:1", "localhost:2"
 """etcd names a Unix socket like host and port."""
-_PREFIX = "etcd-mesos-drill-"
-_OF_THE_MACHINE = (
+_FOLDER_PREFIX = "etcd-mesos-drill-"
+_MACHINE_ERRORS = (
     "no space left",
     "disk quota exceeded",
     "cannot allocate",
@@ -53,7 +53,7 @@ _OF_THE_MACHINE = (
     "permission denied",
 )
 _REMEDY = "use another -scratch-dir (for etcd-mesos-ctl: -work-dir)"
-_BY_A_SIGNAL = "ended with status -"
+_KILLED_BY_SIGNAL = "ended with status -"
 
 
 @frozen(kw_only=True)
@@ -68,17 +68,23 @@ class Scratch:
 
 @contextlib.contextmanager
 def private_folder(parent: Path | None, size: int) -> Iterator[Path]:
-    """A temporary folder with room for a snapshot of `size` bytes and the data restored from it.
-    Folders that killed processes have left are deleted first.  Raises NotTried."""
+    """Yield a temporary folder with space for a snapshot of `size` bytes and its restored data.
+
+    Folders that killed processes have left are deleted first.  Raises NotTried.
+    """
     parent = parent or Path(tempfile.gettempdir())
     try:
         _delete_abandoned(parent)
-        free, needed = shutil.disk_usage(parent).free, 2 * size + WAL_BYTES
+        free = shutil.disk_usage(parent).free
+        needed = 2 * size + WAL_BYTES
         if free < needed:
             raise NotTried(
                 f"{parent} has {free >> 20} MiB free, but {needed >> 20} MiB are needed: {_REMEDY}"
             )
-        with tempfile.TemporaryDirectory(prefix=_PREFIX, dir=parent) as name, _locked(Path(name)):
+        with (
+            tempfile.TemporaryDirectory(prefix=_FOLDER_PREFIX, dir=parent) as name,
+            _locked(Path(name)),
+        ):
             (Path(name) / "locked").touch()
             yield Path(name)
     except OSError as error:
@@ -87,14 +93,14 @@ def private_folder(parent: Path | None, size: int) -> Iterator[Path]:
 
 @contextlib.contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Raises OSError if another process has the lock."""
-    with _opened(folder) as descriptor:
+    """Hold an exclusive lock on `folder`.  Raises OSError if another process has the lock."""
+    with _folder_descriptor(folder) as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield
 
 
 @contextlib.contextmanager
-def _opened(folder: Path) -> Iterator[int]:
+def _folder_descriptor(folder: Path) -> Iterator[int]:
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
         yield descriptor
@@ -103,7 +109,8 @@ def _opened(folder: Path) -> Iterator[int]:
 
 
 def _delete_abandoned(parent: Path) -> None:
-    for folder in parent.glob(f"{_PREFIX}*"):
+    """Delete this user's scratch folders that were locked once, but no longer are."""
+    for folder in parent.glob(f"{_FOLDER_PREFIX}*"):
         with contextlib.suppress(OSError):
             if folder.lstat().st_uid == os.geteuid() and (folder / "locked").exists():
                 with _locked(folder):
@@ -116,56 +123,61 @@ def scratch_etcd(
 ) -> Iterator[Scratch]:
     """Restore `snapshot`, which lies in a private folder, and run etcd on it.  `tool` is etcdutl,
     before 3.5 etcdctl.  Raises NotRestorable, NotTried and Cancelled."""
-    folder, limit = snapshot.parent, LIMIT + snapshot.stat().st_size / COPY_BYTES_PER_SECOND
-    peer, key = f"unix://{_PEER}", secrets.token_hex(32)
+    folder = snapshot.parent
+    timeout = LIMIT + snapshot.stat().st_size / COPY_BYTES_PER_SECOND
+    peer = f"unix://{_PEER_SOCKET}"
+    key = secrets.token_hex(32)
     (folder / "key").write_text(key)
-    member = (
+    member_flags = (
         *(f"--name={NAME}", "--data-dir=data"),
         *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={NAME}={peer}"),
     )
     command = (
-        *(str(etcd), *member, f"--listen-peer-urls={peer}"),
-        *(f"--{kind}-client-urls=unix://{_CLIENT}" for kind in ("listen", "advertise")),
+        *(str(etcd), *member_flags, f"--listen-peer-urls={peer}"),
+        *(f"--{kind}-client-urls=unix://{_CLIENT_SOCKET}" for kind in ("listen", "advertise")),
         *("--auth-token=jwt,priv-key=key,sign-method=HS256", f"--quota-backend-bytes={2**40}"),
         *("--logger=zap", "--log-outputs=stderr"),
     )
-    with contextlib.closing(Programs(folder, cancelled)) as programs, _opened(folder) as here:
-        began = time.monotonic()
+    with (
+        contextlib.closing(Programs(folder, cancelled)) as programs,
+        _folder_descriptor(folder) as folder_fd,
+    ):
+        started_at = time.monotonic()
         try:
-            programs.run(tool, ("snapshot", "restore", snapshot.name, *member), limit)
+            programs.run(tool, ("snapshot", "restore", snapshot.name, *member_flags), timeout)
         except CannotStart as error:
-            raise _judged(str(error), folder) from None
-        restored = time.monotonic()
+            raise _classify_failure(str(error), folder) from None
+        restored_at = time.monotonic()
         # The folder's own path may be too long for a socket.
-        url = f"{UNIX}/proc/self/fd/{here}/{_CLIENT}"
+        url = f"{UNIX}/proc/self/fd/{folder_fd}/{_CLIENT_SOCKET}"
         with programs.serving(command, url) as running:
-            pause = partial(_pause, running, programs, folder, restored + limit)
+            pause = partial(_pause, running, programs, folder, restored_at + timeout)
             while (auth_revision := _auth_revision(url)) is None:
                 pause()
-            hasher = Hasher(url, limit, lambda call: call(_token_of_root(key, auth_revision)))
+            hasher = Hasher(url, timeout, lambda call: call(_root_token(key, auth_revision)))
             yield Scratch(
                 hasher=hasher,
-                revision=_revision(hasher, pause),
-                restore_seconds=restored - began,
-                start_seconds=time.monotonic() - restored,
+                revision=_wait_for_revision(hasher, pause),
+                restore_seconds=restored_at - started_at,
+                start_seconds=time.monotonic() - restored_at,
             )
 
 
 def _auth_revision(url: str) -> int | None:
-    """The revision of etcd's users, which a token must have; None while etcd does not answer."""
+    """Return etcd's auth revision, which a token must carry, or None if etcd does not respond."""
     try:
-        with unix_socket(url, _ASK_SECONDS) as connection:
+        with unix_socket(url, _REQUEST_SECONDS) as connection:
             connection.sendall(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
-            with connection.makefile("rb") as answer:
-                metrics = answer.read()
+            with connection.makefile("rb") as response:
+                metrics = response.read()
     except OSError:
         return None
-    found = re.search(rb"^etcd_debugging_auth_revision (\S+)", metrics, re.MULTILINE)
-    return int(float(found[1])) if found else 0 if metrics else None
+    match = re.search(rb"^etcd_debugging_auth_revision (\S+)", metrics, re.MULTILINE)
+    return int(float(match[1])) if match else 0 if metrics else None
 
 
-def _revision(hasher: Hasher, pause: Callable[[], None]) -> int:
-    """The revision that etcd serves, once it does."""
+def _wait_for_revision(hasher: Hasher, pause: Callable[[], None]) -> int:
+    """Wait until etcd serves reads, and return its revision."""
     while True:
         with contextlib.suppress(GatewayError):
             hasher.disarm_all()  # alarms come with the data, and CORRUPT would refuse reads
@@ -173,26 +185,30 @@ def _revision(hasher: Hasher, pause: Callable[[], None]) -> int:
         pause()
 
 
-def _pause(running: Running, programs: Programs, folder: Path, until: float) -> None:
+def _pause(running: Running, programs: Programs, folder: Path, deadline: float) -> None:
+    """Wait briefly for etcd.  Raise if the drill is cancelled, etcd exits or `deadline` passes."""
     programs.go_on()
-    if said := running.ended(_LOOK_EVERY):
-        raise _judged(f"etcd {said}", folder)
-    if time.monotonic() > until:
+    if exit_message := running.ended(_POLL_SECONDS):
+        raise _classify_failure(f"etcd {exit_message}", folder)
+    if time.monotonic() > deadline:
         raise NotTried("etcd did not serve the restored data in time")
 
 
-def _judged(said: str, folder: Path) -> NotRestorable | NotTried:
-    """Only a program that exits with an error of its own proves anything about the snapshot."""
+def _classify_failure(message: str, folder: Path) -> NotRestorable | NotTried:
+    """Return NotRestorable if the snapshot made a program fail, and NotTried otherwise.
+
+    A signal, a full disk or another problem of this machine proves nothing about the snapshot.
+    """
     log = (folder / LOG_FILE).read_text(errors="replace").lower()
-    exited = "ended with status" in said and _BY_A_SIGNAL not in said
-    starved = shutil.disk_usage(folder).free < WAL_BYTES
-    if exited and not starved and not any(words in log for words in _OF_THE_MACHINE):
-        return NotRestorable(f"does not restore: {said}")
-    return NotTried(said)
+    exited = "ended with status" in message and _KILLED_BY_SIGNAL not in message
+    disk_full = shutil.disk_usage(folder).free < WAL_BYTES
+    if exited and not disk_full and not any(error in log for error in _MACHINE_ERRORS):
+        return NotRestorable(f"does not restore: {message}")
+    return NotTried(message)
 
 
-def _token_of_root(key: str, auth_revision: int) -> str:
-    """A JSON Web Token, as etcd would issue it."""
+def _root_token(key: str, auth_revision: int) -> str:
+    """Return a JSON Web Token for the user root, as etcd would issue it."""
 
     def encoded(data: bytes) -> str:
         return base64.urlsafe_b64encode(data).decode().rstrip("=")

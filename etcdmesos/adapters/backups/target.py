@@ -18,13 +18,13 @@ from etcdmesos.protocol.orders import UploadTarget
 T = TypeVar("T")
 
 SHORT = Limits(idle=10.0, total=30.0)
-"""For everything that carries no snapshot."""
+"""The timeouts for every request that does not transfer a snapshot."""
 IDLE_SECONDS = 30.0
-"""How long nothing of a snapshot may come when it is read back."""
+"""The longest allowed pause in the transfer of a snapshot."""
 ANY_SIZE = 1 << 62
-_DELETERS = 8
-_READERS = 16
-_READ_IN_TURN = 4
+_DELETE_THREADS = 8
+_READ_THREADS = 16
+_MAX_SEQUENTIAL_READS = 4
 
 
 class TargetFailed(EtcdMesosError):
@@ -101,14 +101,14 @@ class Target(Protocol):
 
 
 def subfolder(name: str) -> str:
-    """`name`, checked so that deleting it cannot delete anything else.  Raises ValueError."""
+    """Return `name` if deleting that subfolder cannot delete anything else.  Raises ValueError."""
     if not re.fullmatch(r"\w[\w.-]*", name):
         raise ValueError(f"not the name of a subfolder: {name!r}")
     return name
 
 
 def temporary_name(file: str) -> str:
-    """The name of `file` while it is written.  Each writer gets a different one."""
+    """Return a name for `file` while it is written.  Each writer gets a different one."""
     return f".{file}.{os.urandom(4).hex()}.tmp"
 
 
@@ -120,22 +120,24 @@ def delete_each(files: Sequence[str], delete: Callable[[str], None]) -> None:
     """Call `delete` for every file, from several threads.  Raises what `delete` raises."""
 
     def delete_share(first: int) -> None:
-        for file in files[first::_DELETERS]:
+        for file in files[first::_DELETE_THREADS]:
             delete(file)
 
-    shares = [on_a_thread(partial(delete_share, n)) for n in range(min(_DELETERS, len(files)))]
+    shares = [
+        on_a_thread(partial(delete_share, n)) for n in range(min(_DELETE_THREADS, len(files)))
+    ]
     wait(shares)
     for share in shares:
         share.result()
 
 
-def on_a_thread(do: Callable[[], T]) -> Future[T]:
-    """What `do` returns or raises, some day."""
+def on_a_thread(function: Callable[[], T]) -> Future[T]:
+    """Call `function` on a new daemon thread, and return a future for its result."""
     outcome = Future[T]()
 
     def run() -> None:
         try:
-            outcome.set_result(do())
+            outcome.set_result(function())
         except Exception as error:
             outcome.set_exception(error)
 
@@ -144,8 +146,8 @@ def on_a_thread(do: Callable[[], T]) -> Future[T]:
 
 
 def read_each(names: Sequence[str], read: Callable[[str], T]) -> list[T]:
-    """The results of `read`, in order.  More than a few are read by several threads."""
-    if len(names) <= _READ_IN_TURN:
+    """Return the result of `read` for each name, in order.  Long lists are read in parallel."""
+    if len(names) <= _MAX_SEQUENTIAL_READS:
         return [read(name) for name in names]
-    with ThreadPoolExecutor(_READERS, "backup-readers") as readers:
+    with ThreadPoolExecutor(_READ_THREADS, "backup-readers") as readers:
         return list(readers.map(read, names))

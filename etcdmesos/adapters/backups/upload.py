@@ -1,8 +1,8 @@
-"""Sends a snapshot, of our running etcd or a kept one, the way in that an order gives.
+"""Uploads a snapshot, from the running etcd or from the sandbox, to an UploadTarget.
 
-By HTTP, in one stream or in parts, or into a file of a shared folder.  Memory stays constant.  In
-the executor, so the standard library and h2 alone.  What the way in holds is never logged and in no
-error.
+It is sent by HTTP, in one stream or in parts, or written to a shared folder.  Memory use is
+constant.  This module runs in the executor, so it may use only the standard library and h2.  The
+upload's URLs and headers are secrets, and never appear in a log or an error.
 """
 
 from __future__ import annotations
@@ -38,23 +38,25 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 HELD_BYTES = 5 * 1024 * 1024 * 1024
-"""The largest part that S3 takes.  What is not larger is held in the sandbox until the target has
-it, and the next one is read meanwhile.  The target is told its MD5, without which S3 takes nothing
-under Object Lock, and gets it again when it was too busy."""
+"""The largest part that S3 accepts.
+
+Parts up to this size are buffered in the sandbox, and the next one is read during the upload.
+Buffering allows retries, and provides the MD5 that S3 requires under Object Lock.
+"""
 IN_MEMORY_BYTES = 8 * 1024 * 1024
-"""A part that is not larger needs no room on the disk."""
+"""Parts up to this size are buffered in memory instead of on disk."""
 PAUSES = (1.0, 2.0, 4.0, 8.0, 16.0)
-"""Seconds before a part is sent again (AWS: retry, ever more slowly)."""
-_LOOK_EVERY = 0.2
-_ANSWER_BYTES = 64 * 1024
+"""The seconds to wait before each retry of a part.  AWS recommends exponential backoff."""
+_POLL_SECONDS = 0.2
+_MAX_RESPONSE_BYTES = 64 * 1024
 
 
 class UploadFailed(EtcdMesosError):
-    """The snapshot did not get there; one line, without what the way in holds."""
+    """The upload failed.  The message is one line, without the upload's URLs or headers."""
 
 
 class _Busy(UploadFailed):
-    """Another time it may."""
+    """The target rejected the upload for now, so a retry may succeed."""
 
 
 def send(
@@ -66,41 +68,41 @@ def send(
     go_on: Callable[[], None] = lambda: None,
     folder: Path | None = None,
 ) -> tuple[str, ...]:
-    """Send all `blocks`, of `size` bytes, the way in; what the target answered to each part.
+    """Upload `blocks`, which have `size` bytes in total, and return the ETag of each part.
 
-    `go_on` is called now and then, and ends it by raising.  In `folder` parts are held.  Raises
-    UploadFailed, RequestFailed, and whatever `blocks` raises: then what arrived is not whole, and
-    its receiver was not told that it is.
+    `raise_if_cancelled` is called regularly while a buffered part is sent.  Parts are buffered in
+    `folder`.  Raises UploadFailed, RequestFailed, and whatever `blocks` raises.  The upload is then
+    incomplete, and is never reported to the target as complete.
     """
     if size > way.part_bytes * len(way.parts):
         raise UploadFailed(f"the snapshot has {size} bytes, more than the target accepts")
-    source = _Source(blocks)
+    source = _BlockReader(blocks)
     if way.means is Means.FILE:
-        _write(Path(way.parts[0]), source, size, limits)
+        _write_file(Path(way.parts[0]), source, size, limits)
         return ()
-    put = _Put(way.headers, limits, time.monotonic() + limits.total, go_on)
+    uploader = _PartUploader(way.headers, limits, time.monotonic() + limits.total, go_on)
     if way.part_bytes <= HELD_BYTES:
-        with contextlib.closing(_ahead(_held(source, size, way, folder))) as parts:
-            return tuple(put.patiently(part) for part in parts)
-    tags: list[str] = []
-    for url, length in _lengths(size, way):
-        tags.append(put.once(url, source.take(length), length))
+        with contextlib.closing(_prefetch(_buffered_parts(source, size, way, folder))) as parts:
+            return tuple(uploader.patiently(part) for part in parts)
+    etags: list[str] = []
+    for url, length in _part_urls_and_lengths(size, way):
+        etags.append(uploader.once(url, source.take(length), length))
     source.end()
-    return tuple(tags)
+    return tuple(etags)
 
 
-def _lengths(size: int, way: UploadTarget) -> Iterator[tuple[str, int]]:
-    """The URLs that are needed, and how many bytes go to each."""
-    for url in way.parts:
-        yield url, min(size, way.part_bytes)
-        size -= way.part_bytes
+def _part_urls_and_lengths(size: int, upload_target: UploadTarget) -> Iterator[tuple[str, int]]:
+    """Yield the URL and the length of each part that an upload of `size` bytes needs."""
+    for url in upload_target.parts:
+        yield url, min(size, upload_target.part_bytes)
+        size -= upload_target.part_bytes
         if size <= 0:
             return
 
 
 @frozen
 class _Part:
-    """One that is held, in a file without a name."""
+    """A part of an upload, buffered in an anonymous temporary file."""
 
     url: str = field(repr=False)
     length: int
@@ -108,65 +110,67 @@ class _Part:
     md5: str
 
 
-def _held(source: _Source, size: int, way: UploadTarget, folder: Path | None) -> Iterator[_Part]:
-    """All parts, one after the other; the last one when the source has come to its end."""
-    where = str(folder) if folder else None
-    for url, length in _lengths(size, way):
+def _buffered_parts(
+    source: _BlockReader, size: int, upload_target: UploadTarget, folder: Path | None
+) -> Iterator[_Part]:
+    """Buffer and yield each part.  The last one is yielded only if `source` ends without error."""
+    directory = str(folder) if folder else None
+    for url, length in _part_urls_and_lengths(size, upload_target):
         size -= length
-        with contextlib.ExitStack() as unless_held:
-            file = unless_held.enter_context(
-                tempfile.SpooledTemporaryFile(IN_MEMORY_BYTES, dir=where)
+        with contextlib.ExitStack() as close_on_error:
+            file = close_on_error.enter_context(
+                tempfile.SpooledTemporaryFile(IN_MEMORY_BYTES, dir=directory)
             )
-            md5 = _copy(source.take(length), file)
+            md5 = _copy_with_md5(source.take(length), file)
             if not size:
                 source.end()
-            unless_held.pop_all()
+            close_on_error.pop_all()
         yield _Part(url, length, file, md5)
 
 
-def _copy(blocks: Iterator[bytes], file: IO[bytes]) -> str:
-    """Write them, and say their MD5 as HTTP has it."""
-    computed = hashlib.md5(usedforsecurity=False)
+def _copy_with_md5(blocks: Iterator[bytes], file: IO[bytes]) -> str:
+    """Write `blocks` to `file`, and return their MD5 in base64, for the Content-MD5 header."""
+    md5 = hashlib.md5(usedforsecurity=False)
     for block in blocks:
-        computed.update(block)
+        md5.update(block)
         try:
             file.write(block)
         except OSError as error:
-            what = os.strerror(error.errno).lower() if error.errno else type(error).__name__
-            raise UploadFailed(f"buffering part of the upload in the sandbox: {what}") from error
-    return base64.b64encode(computed.digest()).decode()
+            reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+            raise UploadFailed(f"buffering part of the upload in the sandbox: {reason}") from error
+    return base64.b64encode(md5.digest()).decode()
 
 
-def _ahead(made: Iterator[_Part]) -> Generator[_Part, None, None]:
-    """The same parts; the next one is made on another thread while one is used."""
+def _prefetch(parts: Iterator[_Part]) -> Generator[_Part, None, None]:
+    """Yield `parts`.  While the caller uses one, another thread buffers the next."""
     ready: queue.SimpleQueue[_Part | BaseException | None] = queue.SimpleQueue()
 
-    def make() -> None:
+    def buffer_next() -> None:
         try:
-            ready.put(next(made, None))
+            ready.put(next(parts, None))
         except BaseException as error:
             ready.put(error)
 
-    def begin() -> None:
-        threading.Thread(target=make, name="backup-ahead", daemon=True).start()
+    def start_buffering() -> None:
+        threading.Thread(target=buffer_next, name="backup-ahead", daemon=True).start()
 
-    begin()
-    while (one := ready.get()) is not None:
-        if isinstance(one, BaseException):
-            raise one
-        begin()
+    start_buffering()
+    while (part := ready.get()) is not None:
+        if isinstance(part, BaseException):
+            raise part
+        start_buffering()
         try:
-            yield one
+            yield part
         except GeneratorExit:
-            # Waited for, or who closes what it reads from would find that in use.
+            # Wait for the thread, or the caller would close the source while it is being read.
             if isinstance(unused := ready.get(), _Part):
                 unused.content.close()
             raise
 
 
 @frozen
-class _Put:
-    """How parts are sent."""
+class _PartUploader:
+    """Sends the parts of one upload with HTTP PUT, all before a common deadline."""
 
     headers: Mapping[str, str] = field(repr=False)
     limits: Limits
@@ -174,27 +178,35 @@ class _Put:
     go_on: Callable[[], None]
 
     def patiently(self, part: _Part) -> str:
-        """Send what is held, again and again while the target is busy; its tag."""
+        """Send a buffered part and return its ETag.  Retry if the target is busy or unreachable."""
         with part.content:
             for pause in PAUSES:
                 try:
-                    return self._again(part)
+                    return self._put_buffered(part)
                 except (_Busy, RequestFailed):
                     if time.monotonic() + pause > self.deadline:
                         raise
                 self._wait(pause)
-            return self._again(part)
+            return self._put_buffered(part)
 
-    def _again(self, part: _Part) -> str:
+    def _put_buffered(self, part: _Part) -> str:
         return self.once(
             part.url, self._blocks(part.content), part.length, {"Content-MD5": part.md5}
         )
 
     def once(
-        self, url: str, blocks: Iterator[bytes], length: int, more: Mapping[str, str] | None = None
+        self,
+        url: str,
+        blocks: Iterator[bytes],
+        length: int,
+        extra_headers: Mapping[str, str] | None = None,
     ) -> str:
-        """Send one part; its tag."""
-        headers = {**self.headers, "Content-Type": "application/octet-stream", **(more or {})}
+        """Send one part without retries, and return its ETag."""
+        headers = {
+            **self.headers,
+            "Content-Type": "application/octet-stream",
+            **(extra_headers or {}),
+        }
         # Some servers copy all of a file before they answer.
         idle = self.limits.idle + length // COPY_BYTES_PER_SECOND
         limits = Limits(idle=idle, total=self.deadline - time.monotonic())
@@ -208,15 +220,15 @@ class _Put:
             limits=limits,
             proxied=tls_identity is None,  # the scheduler is reached directly
             tls_identity=tls_identity,
-        ) as answer:
-            if answer.status in (200, 201, 204):
-                answer.body(_ANSWER_BYTES)
-                return answer.headers.get("etag", "")
-            why = said(answer.body(_ANSWER_BYTES)) or what_to_set(answer.status)
-            line = f"the target rejected the upload with {answer.status}" + (
-                f" ({why})" if why else ""
+        ) as response:
+            if response.status in (200, 201, 204):
+                response.body(_MAX_RESPONSE_BYTES)
+                return response.headers.get("etag", "")
+            reason = said(response.body(_MAX_RESPONSE_BYTES)) or what_to_set(response.status)
+            message = f"the target rejected the upload with {response.status}" + (
+                f" ({reason})" if reason else ""
             )
-            raise (_Busy if may_pass(answer.status, why) else UploadFailed)(line)
+            raise (_Busy if may_pass(response.status, reason) else UploadFailed)(message)
 
     def _blocks(self, part: IO[bytes]) -> Iterator[bytes]:
         part.seek(0)
@@ -228,14 +240,14 @@ class _Put:
         until = time.monotonic() + seconds
         while time.monotonic() < until:
             self.go_on()
-            time.sleep(_LOOK_EVERY)
+            time.sleep(_POLL_SECONDS)
 
 
-def _write(path: Path, source: _Source, size: int, limits: Limits) -> None:
-    """Write a file that has its name only once it is whole and on disk.
+def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> None:
+    """Write `size` bytes to a file that appears at `path` only once it is complete and synced.
 
-    The scheduler has made its folder.  Where that is missing, another disk is seen here, which the
-    snapshots that nobody finds would fill.
+    The folder is not created, because the scheduler has done so.  If it is missing, this agent sees
+    a different disk, which would fill up with snapshots that the scheduler never finds.
     """
     deadline = time.monotonic() + limits.total
     partial = path.with_name(f".{path.name}.partial")
@@ -250,12 +262,12 @@ def _write(path: Path, source: _Source, size: int, limits: Limits) -> None:
             os.fsync(stream.fileno())
         partial.replace(path)
     except OSError as error:
-        what = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+        reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
         if isinstance(error, PermissionError):
-            what += f" for user {_user()}, which this member runs as"
+            reason += f" for user {_user()}, which this member runs as"
         if isinstance(error, FileNotFoundError):
-            what += ": do this agent and the scheduler share this folder?"
-        raise UploadFailed(f"writing to {path.parent}: {what}") from error
+            reason += ": do this agent and the scheduler share this folder?"
+        raise UploadFailed(f"writing to {path.parent}: {reason}") from error
     finally:
         with contextlib.suppress(OSError):
             partial.unlink(missing_ok=True)
@@ -268,26 +280,26 @@ def _user() -> str:
         return str(os.geteuid())
 
 
-class _Source:
-    """Deals blocks out in parts of a given length."""
+class _BlockReader:
+    """Splits a stream of blocks into parts of the requested lengths."""
 
     def __init__(self, blocks: Iterator[bytes]) -> None:
         self._blocks = blocks
-        self._held = b""
+        self._leftover = b""
 
     def take(self, length: int) -> Iterator[bytes]:
-        """The next `length` bytes.  Raises UploadFailed when there are fewer."""
+        """Yield the next `length` bytes.  Raises UploadFailed if there are fewer."""
         while length:
-            block = self._held or next(self._blocks, b"")
+            block = self._leftover or next(self._blocks, b"")
             if not block:
                 raise UploadFailed("the snapshot is shorter than etcd reported")
-            block, self._held = block[:length], block[length:]
+            block, self._leftover = block[:length], block[length:]
             length -= len(block)
             yield block
 
     def end(self) -> None:
-        """Have the source come to its own end, where it may find that something was wrong."""
-        if self._held or next(self._blocks, b""):
+        """Raise UploadFailed if data remains.  This also runs the stream's own final checks."""
+        if self._leftover or next(self._blocks, b""):
             raise UploadFailed("the snapshot is longer than etcd reported")
 
 
@@ -295,7 +307,7 @@ class _Source:
 
 
 NEWS_SECONDS = 5.0
-"""How often it is told how far it has come."""
+"""The interval between progress reports."""
 CLOSE_SECONDS = 3.0
 CATCH_UP_SECONDS = 10.0
 """How long a member may take to catch up.  The scheduler tolerates 30 s without a report."""
@@ -304,8 +316,8 @@ CATCH_UP_SECONDS = 10.0
 class BackupUpload(Port):
     """A CommandPort for SendBackup and StopBackup, one snapshot at a time.
 
-    SendBackup ends within its own limit in BackupSent or CommandFailed, with BackupMoved in
-    between; StopBackup makes it end at once.
+    SendBackup reports its progress with BackupMoved, and results in BackupSent or CommandFailed
+    within its timeout.  StopBackup cancels it at once.
     """
 
     carries_out = (SendBackup, StopBackup)
@@ -318,28 +330,29 @@ class BackupUpload(Port):
     def __init__(
         self, post: Post[Event], *, sandbox: Path, tls_identity: IdentityProvider | None = None
     ) -> None:
-        """Kept snapshots are below `sandbox`.  An etcd with TLS is spoken to as `tls_identity`."""
+        """Snapshot files are below `sandbox`.  `tls_identity` is for an etcd that uses TLS."""
         super().__init__(post, OrderedWorker("backup"))
         self._tls_identity = tls_identity
         self._sandbox = sandbox
-        self._name = ""
-        """Of the backup under way."""
+        self._current_backup = ""
+        """The name of the backup in progress, or "" if there is none."""
         self._stop = threading.Event()
-        """For that one."""
+        """Setting this event cancels the backup in progress."""
 
     def submit(self, command: Command, /) -> None:
-        """Begin or stop.  Returns at once."""
+        """Start or cancel an upload, without blocking."""
         if isinstance(command, StopBackup):
-            if self._name == command.name:
+            if self._current_backup == command.name:
                 self._stop.set()
             self._post(CommandDone(command=command))
             return
         assert isinstance(command, SendBackup)
-        if self._name:
+        if self._current_backup:
             reason = "an earlier backup is still being stopped"
             self._post(CommandFailed(command=command, reason=reason))
             return
-        self._name, self._stop = command.name, threading.Event()
+        self._current_backup = command.name
+        self._stop = threading.Event()
         super().submit(command)
 
     def _interrupt_commands(self) -> None:
@@ -350,9 +363,10 @@ class BackupUpload(Port):
         try:
             return self._send(command, self._stop)
         finally:
-            self._name = ""
+            self._current_backup = ""
 
     def _send(self, command: SendBackup, stop: threading.Event) -> Event:
+        """Upload the command's snapshot file if it names one, or else a new snapshot of etcd."""
         limits = Limits(idle=command.idle_seconds, total=command.seconds)
         if command.kept is not None:
             return self._send_kept(command, command.kept, limits, stop)
@@ -373,7 +387,7 @@ class BackupUpload(Port):
             tls_identity=self._tls_identity,
         )
         with snapshot:
-            tags = self._sent(command, snapshot, snapshot.size, limits, stop)
+            tags = self._send_with_progress(command, snapshot, snapshot.size, limits, stop)
         return BackupSent(
             name=command.name,
             size=snapshot.size,
@@ -386,8 +400,9 @@ class BackupUpload(Port):
     def _send_kept(
         self, command: SendBackup, kept: Kept, limits: Limits, stop: threading.Event
     ) -> Event:
+        """Upload a snapshot file that was kept in the sandbox."""
         with whole_file(self._sandbox / kept.path, kept.sha256) as (blocks, size):
-            tags = self._sent(command, blocks, size, limits, stop)
+            tags = self._send_with_progress(command, blocks, size, limits, stop)
         return BackupSent(
             name=command.name,
             size=size,
@@ -397,7 +412,7 @@ class BackupUpload(Port):
             term=kept.term,
         )
 
-    def _sent(
+    def _send_with_progress(
         self,
         command: SendBackup,
         blocks: Iterable[bytes],
@@ -405,34 +420,43 @@ class BackupUpload(Port):
         limits: Limits,
         stop: threading.Event,
     ) -> tuple[str, ...]:
-        """What the target answered to each part, once it has all.  It is told now and then how far
-        that has come."""
-        news = _News(lambda sent: self._post(BackupMoved(name=command.name, sent=sent, size=size)))
+        """Upload `blocks`, post the progress regularly, and return the ETag of each part."""
+        progress = _ProgressReporter(
+            lambda sent: self._post(BackupMoved(name=command.name, sent=sent, size=size))
+        )
 
-        def go_on() -> None:
+        def raise_if_cancelled() -> None:
             if stop.is_set():
                 raise UploadFailed("the upload was stopped")
-            news.add(0)
+            # Keep reporting while a part is sent or retried, when no new blocks are read.
+            progress.add(0)
 
-        def watched() -> Iterator[bytes]:
+        def counted_blocks() -> Iterator[bytes]:
             for block in blocks:
-                go_on()
+                raise_if_cancelled()
                 yield block
-                news.add(len(block))
+                progress.add(len(block))
 
-        return send(watched(), size, command.way, limits, go_on=go_on, folder=self._sandbox)
+        return send(
+            counted_blocks(),
+            size,
+            command.way,
+            limits,
+            go_on=raise_if_cancelled,
+            folder=self._sandbox,
+        )
 
 
-class _News:
-    """Tells now and then how far it has come."""
+class _ProgressReporter:
+    """Reports the total of bytes sent, at most once per PROGRESS_SECONDS."""
 
-    def __init__(self, tell: Callable[[int], None]) -> None:
-        self._tell = tell
-        self._next = time.monotonic()
+    def __init__(self, report: Callable[[int], None]) -> None:
+        self._report = report
+        self._next_report_at = time.monotonic()
         self._sent = 0
 
     def add(self, sent: int) -> None:
         self._sent += sent
-        if time.monotonic() >= self._next:
-            self._next = time.monotonic() + NEWS_SECONDS
-            self._tell(self._sent)
+        if time.monotonic() >= self._next_report_at:
+            self._next_report_at = time.monotonic() + NEWS_SECONDS
+            self._report(self._sent)

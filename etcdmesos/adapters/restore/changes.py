@@ -28,55 +28,65 @@ _wall_clock = time.time  # noqa: TID251
 
 
 def found_in_memory(command: FindChanges, recent: Segment | None) -> ChangesFound:
-    """`recent` is the part of the change log that is in memory."""
-    found = _in_memory(command.cluster_id, command.after, recent)
-    return ChangesFound(cluster_id=command.cluster_id, found=found)
+    """Report the revisions after `command.after` in `recent`, the log's part in memory."""
+    continuation = _continuation_in_memory(command.cluster_id, command.after, recent)
+    return ChangesFound(cluster_id=command.cluster_id, found=continuation)
 
 
 def found_at_target(
     command: FindStoredChanges, repository: BackupRepository, recent: Segment | None
 ) -> ChangesFound:
-    """Reads every segment that is needed.  Raises TargetFailed and NoKey."""
-    log, after = _log(command, repository, recent, command.expected), command.after
-    end, last, size, damage = max(after, log.end().revision), after, 0, ""
+    """Report how far the change log continues after `command.after`, and any damage in it.
+
+    Reads every segment that is needed.  Raises TargetFailed and NoKey.
+    """
+    log = _open_log(command, repository, recent, command.expected)
+    after = command.after
+    end = max(after, log.end().revision)
+    last = after
+    size = 0
+    damage = ""
     try:
         for revision in log.revisions(after, end):
-            last, size = revision.number, size + revision.size
+            last = revision.number
+            size += revision.size
     except LogBroken as broken:
         damage = f"{broken.name} {broken.fault}"
-    found = Continuation(after=after, last=last, end=end, size=size, damage=damage, stored=True)
-    return ChangesFound(cluster_id=command.cluster_id, found=found)
+    continuation = Continuation(
+        after=after, last=last, end=end, size=size, damage=damage, stored=True
+    )
+    return ChangesFound(cluster_id=command.cluster_id, found=continuation)
 
 
 def published_revisions(
     command: PublishChanges, repository: Callable[[], BackupRepository], recent: Segment | None
 ) -> Iterable[Revision]:
-    """The revisions that `command` means.  The target is opened only if memory lacks some.
+    """Return the revisions that `command` asks for.  Open the target only if memory lacks some.
 
-    Raises TargetFailed, NoKey and LogBroken; so does the iteration.
+    Both this call and the iteration raise TargetFailed, NoKey and LogBroken.
     """
     cluster_id, after, last = command.cluster_id, command.after, command.last
-    remembered = _following(cluster_id, after, recent)
-    if len(remembered) >= last - after:
-        return remembered[: last - after]
-    return _log(command, repository(), recent).revisions(after, last)
+    in_memory = _revisions_in_memory(cluster_id, after, recent)
+    if len(in_memory) >= last - after:
+        return in_memory[: last - after]
+    return _open_log(command, repository(), recent).revisions(after, last)
 
 
-def _in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
-    revisions = _following(cluster_id, after, recent)
+def _continuation_in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
+    revisions = _revisions_in_memory(cluster_id, after, recent)
     end = recent.extent.last if recent is not None and recent.cluster_id == cluster_id else after
     size = sum(revision.size for revision in revisions)
     return Continuation(after=after, last=after + len(revisions), end=max(end, after), size=size)
 
 
-def _following(cluster_id: str, after: int, recent: Segment | None) -> Sequence[Revision]:
-    """The revisions in memory that follow `after` without a gap."""
+def _revisions_in_memory(cluster_id: str, after: int, recent: Segment | None) -> Sequence[Revision]:
+    """Return the revisions in memory that follow `after` without a gap."""
     if recent is None or recent.cluster_id != cluster_id or recent.extent.after > after:
         return ()
     return recent.revisions[after - recent.extent.after :]
 
 
-def _log(
+def _open_log(
     command: FindStoredChanges | PublishChanges,
     repository: BackupRepository,
     recent: Segment | None,
@@ -137,5 +147,5 @@ class ChangesPort(Port):
         yield encode_stream(command.cluster_id, revisions)
 
     def _repository(self) -> BackupRepository:
-        """A new one each time: a target is used from one thread at a time."""
+        """Open a new repository, because a target may be used from only one thread at a time."""
         return BackupRepository(self._opener(), self._cluster, _wall_clock, self._keys, self._cache)

@@ -1,4 +1,4 @@
-"""Finds the backup or moment that is meant, and reads all of it before anything is made of it."""
+"""Finds the backup or point in time for a restore, and verifies all its data beforehand."""
 
 from __future__ import annotations
 
@@ -28,82 +28,88 @@ from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import MIN_TRANSFER_BYTES_PER_SECOND
 
 Tester = Callable[[Manifest, float], bool]
-"""Restores a backup, which is fetched within so many seconds; False if that was not tried."""
+"""Tests a backup by restoring it, with a timeout for the download.  Returns False if skipped."""
 Builder = Callable[[Plan, float], Rebuilt]
-"""Makes the snapshot of a moment, like `rebuild`, and keeps it."""
+"""Builds the snapshot for a point in time, like `rebuild`, and keeps it."""
 
 
 def checked(
     command: CheckBackup,
     repository: BackupRepository,
-    tried: Tester | None = None,
+    try_restore: Tester | None = None,
     built: Builder | None = None,
     recent: Segment | None = None,
 ) -> BackupChecked | BackupDamaged:
-    """What there is to say of the backup that `command` means.  Without `built`, the change log is
-    not used; `recent` is its part in memory.
+    """Find and verify the command's backup, and report its restore point or why it is unusable.
 
-    Raises TargetFailed and NoKey when another time may be better.
+    Without `built`, the change log is not used.  `recent` is the log's part in memory.  Raises
+    TargetFailed and NoKey if a retry may succeed.
     """
     source = command.source
-    where = f"{source.folder}/" if source.folder else ""
+    folder_prefix = f"{source.folder}/" if source.folder else ""
     try:
-        point = _sound(command, repository, tried, built, recent)
+        point = _verified_point(command, repository, try_restore, built, recent)
     except DamagedBackup as error:
-        name, reason = where + error.name, error.reason
-        last = error.last if isinstance(error, LogBroken) else 0
-        if last and source.at not in (None, END):
-            name, reason = "", f"{name} {reason}"  # no other backup leads to that moment either
-        return BackupDamaged(source=source, name=name, reason=reason, sound_until=last)
+        name = folder_prefix + error.name
+        reason = error.reason
+        last_intact = error.last if isinstance(error, LogBroken) else 0
+        if last_intact and source.at not in (None, END):
+            # Name no backup to skip, because no other backup leads to that moment either.
+            reason = f"{name} {reason}"
+            name = ""
+        return BackupDamaged(source=source, name=name, reason=reason, sound_until=last_intact)
     except NoSuchBackup as error:
         return BackupDamaged(source=source, name="", reason=str(error))
-    return BackupChecked(source=source, point=evolve(point, name=where + point.name))
+    return BackupChecked(source=source, point=evolve(point, name=folder_prefix + point.name))
 
 
-def _sound(
+def _verified_point(
     command: CheckBackup,
     repository: BackupRepository,
-    tried: Tester | None,
-    built: Builder | None,
+    try_restore: Tester | None,
+    build: Builder | None,
     recent: Segment | None,
 ) -> RestorePoint:
-    """Raises DamagedBackup, NoSuchBackup and TargetFailed."""
+    """Plan the restore, read all the data that it needs, and return its restore point.
+
+    Raises DamagedBackup, NoSuchBackup and TargetFailed.
+    """
     catalogue = repository.catalogue(command.expected)
     view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     request = command.request
-    if built is None:
+    if build is None:
         request = evolve(request, source=evolve(request.source, at=None), with_log=False)
     plan = plan_restore(view, request)
     base = plan.base
     seconds = command.seconds + base.size / MIN_TRANSFER_BYTES_PER_SECOND
     try:
-        if plan.revision and built is not None:
-            return moved(plan, built(plan, seconds))
-        if tried is None or not tried(base, seconds):
+        if plan.revision and build is not None:
+            return moved(plan, build(plan, seconds))
+        if try_restore is None or not try_restore(base, seconds):
             repository.check(base, seconds=seconds)
-    except NotThere as error:  # an index may name what somebody has deleted
+    except NotThere as error:  # an index may still list a deleted file
         raise DamagedBackup(base.name, BROKEN_BACKUP_REASON) from error
     except (Damaged, NotRestorable) as error:
         raise DamagedBackup(base.name, str(error).removeprefix(f"{base.name} ")) from error
     return evolve(point_of(base), without_alarms=base.name in repository.with_alarms)
 
 
-def moved(plan: Plan, made: Rebuilt) -> RestorePoint:
-    """What a restore goes by, of a snapshot that was made with the change log."""
+def moved(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
+    """Return the restore point for a snapshot that was built with the change log."""
     return evolve(
         point_of(plan.base),
-        revision=made.revision,
+        revision=rebuilt.revision,
         taken_at=plan.at or plan.base.taken_at,
-        size=made.size,
-        sha256=made.sha256,
-        moment=Moment(time=plan.at, revision=made.revision) if made.changed else None,
-        closed=plan.closed and not made.doubts.other_users,
-        caveat=made.caveat,
+        size=rebuilt.size,
+        sha256=rebuilt.sha256,
+        moment=Moment(time=plan.at, revision=rebuilt.revision) if rebuilt.changed else None,
+        closed=plan.closed and not rebuilt.doubts.other_users,
+        caveat=rebuilt.caveat,
     )
 
 
 def point_of(manifest: Manifest) -> RestorePoint:
-    """What a restore goes by, of a backup."""
+    """Return the restore point for an unmodified backup."""
     return RestorePoint(
         name=manifest.name,
         revision=manifest.revision,

@@ -1,6 +1,6 @@
-"""Carries out what the core asks of the backup that is restored: found, read back, lent.
+"""Carries out the commands that check a backup for a restore and serve it at a temporary URL.
 
-One thing after the other, on a thread of its own; each ends within a limit.
+They run one after the other on their own thread, and each has a timeout.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class RestorePort(Port):
         self._certificate = certificate
 
     def close(self) -> None:
-        """End what is under way, and let go of what was made."""
+        """Cancel the command in progress, and release the cached snapshot."""
         super().close()
         self._snapshots.close()
 
@@ -55,7 +55,10 @@ class RestorePort(Port):
         self._relay.end()
 
     def submit(self, command: Command, /) -> None:
-        """An address is made invalid at once: later that could hit one of the ChangesPort."""
+        """Queue a command, but execute UnpublishSnapshot at once.
+
+        The relay is shared, so a delayed call could revoke a newer URL of the ChangesPort.
+        """
         if isinstance(command, UnpublishSnapshot):
             self._relay.end()
             self._post(CommandDone(command=command))

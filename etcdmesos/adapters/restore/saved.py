@@ -1,7 +1,7 @@
-"""A snapshot of what an operator has saved on this host: a snapshot file, or a data directory.
+"""Opens a snapshot file or a data directory on this host as the source of a restore.
 
-What was saved is only read.  What is made of it is a file without a name, gone when this process
-is.
+The original is only read.  A snapshot derived from it is an unlinked file, which disappears when
+this process exits.
 """
 
 from __future__ import annotations
@@ -46,19 +46,21 @@ from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
 
 STATUS_SECONDS = 120.0
-"""How long the tool may take to look at a snapshot."""
+"""The timeout for `etcdutl snapshot status`."""
 NAME = "saved"
-_LOG = Path("member") / "wal"
+_WAL_DIR = Path("member") / "wal"
 
 
 class NotSaved(EtcdMesosError):
-    """What lies there cannot be restored from, now or ever; the rest of a sentence that begins with
-    the path."""
+    """A local path cannot be restored, and retrying does not help.
+
+    The message follows the path.
+    """
 
 
 @frozen(kw_only=True)
 class Snapshot:
-    """One that can be read, as often as is wanted."""
+    """An open snapshot file, which can be read any number of times."""
 
     point: RestorePoint
     content: IO[bytes]
@@ -72,10 +74,9 @@ class Snapshot:
 
 
 def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> Manifest | None:
-    """The backup that `path` means in a repository.  None: no backup is meant, or it has no
-    manifest.
+    """Return the manifest of the backup that `path` names, or None if there is no such manifest.
 
-    Raises NoSuchBackup and DamagedBackup for `latest` alone, and TargetFailed.
+    Raises TargetFailed.  Only for `latest`, also raises NoSuchBackup and DamagedBackup.
     """
     source = source_at(path)
     if source is None:
@@ -91,8 +92,10 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
 
 
 def source_at(path: Path) -> Source | None:
-    """What `path` is called in a cluster's folder: a backup's name, or `latest` where no file is
-    called so.  None for any other file."""
+    """Return the backup that the last part of `path` names, or None if it names no backup.
+
+    `latest` means the newest backup, unless a file of that name exists.
+    """
     name = path.name.removesuffix(SNAPSHOT_SUFFIX)
     if name == LATEST and not path.exists():
         return Source()
@@ -108,48 +111,51 @@ def open_saved(
     keys: age.PrivateKeys = age.NO_KEYS,
     recipients: Sequence[str] = (),
 ) -> Snapshot:
-    """The snapshot that lies at `path`, or is made of the data directory there.
+    """Open the snapshot file at `path`, or take a snapshot of the data directory there.
 
-    `tool` is etcdutl, before 3.5 etcdctl.  `recipients` are those in the manifest of an encrypted
-    backup.  Raises NotSaved; other EtcdMesosErrors and OSError when another time may be better.
+    `tool` is etcdutl, or etcdctl before etcd 3.5.  `recipients` are the public keys in an encrypted
+    backup's manifest.  Raises UnusableSource, or another EtcdMesosError or OSError if a retry may
+    succeed.
     """
     if path.is_dir():
-        return _of_directory(path, etcd, cancelled)
+        return _snapshot_from_data_dir(path, etcd, cancelled)
     if not path.is_file():
         raise NotSaved("is neither a snapshot nor a data directory on this scheduler's host")
     try:
         with in_plaintext(path, keys, recipients=recipients) as plain:
-            revision, content = _revision(tool, plain), plain.open("rb")
+            revision = _snapshot_revision(tool, plain)
+            content = plain.open("rb")
     except age.NotDecrypted as error:
         raise NotSaved(str(error)) from None
     try:
-        return _of_file(path, content, revision)
+        return _snapshot_from_file(path, content, revision)
     except BaseException:
         content.close()
         raise
 
 
-def _of_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
-    found = SnapshotHash()
+def _snapshot_from_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
+    snapshot_hash = SnapshotHash()
     for block in _blocks(content.fileno()):
-        found.take(block)
-    if not found.sound:
+        snapshot_hash.take(block)
+    if not snapshot_hash.sound:
         raise NotSaved("is not a complete snapshot: its integrity hash is missing or wrong")
     point = RestorePoint(
         name=str(path),
         revision=revision,
         taken_at=path.stat().st_mtime,
-        size=found.size,
-        sha256=found.sha256,
+        size=snapshot_hash.size,
+        sha256=snapshot_hash.sha256,
         path=str(path),
     )
     return Snapshot(point=point, content=content)
 
 
-def _of_directory(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
-    if not (path / _LOG).is_dir():
-        raise NotSaved(f"is not a data directory: it has no {_LOG}")
-    taken_at = max(one.stat().st_mtime for one in (path / _LOG).iterdir())
+def _snapshot_from_data_dir(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
+    """Take a snapshot of a temporary copy of the data directory `path`."""
+    if not (path / _WAL_DIR).is_dir():
+        raise NotSaved(f"is not a data directory: it has no {_WAL_DIR}")
+    taken_at = max(wal_file.stat().st_mtime for wal_file in (path / _WAL_DIR).iterdir())
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-restore-") as folder:
         programs = Programs(Path(folder), cancelled)
         try:
@@ -158,7 +164,7 @@ def _of_directory(path: Path, etcd: Path, cancelled: threading.Event) -> Snapsho
             saved = snapshot_of_copy(programs, str(etcd), path, copied, NAME, file)
         finally:
             programs.close()
-        content = file.open("rb")  # it is nameless when the folder is gone
+        content = file.open("rb")  # stays readable after the folder is deleted
     point = RestorePoint(
         name=str(path),
         revision=saved.revision,
@@ -170,10 +176,10 @@ def _of_directory(path: Path, etcd: Path, cancelled: threading.Event) -> Snapsho
     return Snapshot(point=point, content=content)
 
 
-def _revision(tool: Path, path: Path) -> int:
-    """The newest revision in a snapshot, as the tool says."""
+def _snapshot_revision(tool: Path, path: Path) -> int:
+    """Return a snapshot's newest revision, according to `snapshot status`."""
     try:
-        said = subprocess.run(
+        result = subprocess.run(
             through_loader([str(tool), "snapshot", "status", str(path), "--write-out=json"]),
             env={**environment(os.environ), "ETCDCTL_API": "3"},
             capture_output=True,
@@ -181,10 +187,12 @@ def _revision(tool: Path, path: Path) -> int:
             timeout=STATUS_SECONDS,
             check=False,
         )
-        return int(json.loads(said.stdout)["revision"])
+        return int(json.loads(result.stdout)["revision"])
     except (ValueError, KeyError, TypeError):
-        last = said.stderr.strip().splitlines()[-1:] or ["it printed nothing"]
-        raise NotSaved(f"is not a snapshot, according to {tool.name}: {last[0][-200:]}") from None
+        last_line = result.stderr.strip().splitlines()[-1:] or ["it printed nothing"]
+        raise NotSaved(
+            f"is not a snapshot, according to {tool.name}: {last_line[0][-200:]}"
+        ) from None
     except subprocess.TimeoutExpired:
         raise NotSaved(f"could not be checked within {STATUS_SECONDS:g} s") from None
 
@@ -196,21 +204,21 @@ def _blocks(descriptor: int) -> Iterator[bytes]:
         yield block
 
 
-def set_back(saved: Snapshot, at: Moment, folder: Path) -> Snapshot:
-    """`saved` at an earlier revision of its history; `folder` is for working.  Raises NotSaved."""
-    whole, result = folder / "whole.db", folder / "result.db"
-    with whole.open("wb") as file:
-        file.writelines(_blocks(saved.content.fileno()))
+def set_back(snapshot: Snapshot, at: Moment, folder: Path) -> Snapshot:
+    """Return `snapshot` at an earlier revision, built in `folder`.  Raises UnusableSource."""
+    original, result = folder / "whole.db", folder / "result.db"
+    with original.open("wb") as file:
+        file.writelines(_blocks(snapshot.content.fileno()))
     try:
-        made = move_back(whole, result, at)
+        written = move_back(original, result, at)
     except NotInSnapshot as error:
         raise NotSaved(str(error)) from None
     point = evolve(
-        saved.point,
-        revision=made.revision,
-        size=made.size,
-        sha256=made.sha256,
+        snapshot.point,
+        revision=written.revision,
+        size=written.size,
+        sha256=written.sha256,
         moment=at,
-        caveat=caveat(Doubts(guessed_ttls=made.guessed_ttls)),
+        caveat=caveat(Doubts(guessed_ttls=written.guessed_ttls)),
     )
     return Snapshot(point=point, content=result.open("rb"))

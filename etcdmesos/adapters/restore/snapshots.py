@@ -1,4 +1,4 @@
-"""Finds and checks the snapshot that a restore uses, and builds it if no backup is the same."""
+"""Finds and checks the snapshot for a restore, and builds it if no backup can be used as it is."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ _wall_clock = time.time  # noqa: TID251
 
 
 class Snapshots:
-    """Keeps the last snapshot that it has built.  Used by one thread, except for `cancel`."""
+    """Provides the snapshots for restores, and keeps the last one that it has built or opened.
+
+    Use it from one thread, except for `cancel`.
+    """
 
     def __init__(
         self,
@@ -66,18 +69,20 @@ class Snapshots:
         recent: Callable[[], Segment | None] = lambda: None,
         cache: CatalogueCache | None = None,
     ) -> None:
-        """`opener` opens the folder of that cluster at the target, and may raise TargetFailed;
-        None: there is no target.  `elsewhere` opens the folder at an address, and may raise
-        BadUsage, too.  `keys` decrypt backups.  `recent` gives the part of the change log that is
-        in memory."""
+        """`opener` opens the cluster's folder at the target, and is None if there is no target.
+
+        `open_url` opens the folder at another URL, and may raise BadUsage.  Both may raise
+        TargetFailed.  `keys` decrypt backups.  `recent` returns the part of the change log that is
+        in memory.
+        """
         self._tools = tools
         self._opener = opener
         self._cluster = cluster
-        self._elsewhere = elsewhere
+        self._open_url = elsewhere
         self._keys = keys
         self._cache = cache
         self._recent = recent
-        self._saved: Snapshot | None = None
+        self._cached: Snapshot | None = None
         self._cancelled = threading.Event()
 
     def cancel(self) -> None:
@@ -85,35 +90,42 @@ class Snapshots:
         self._cancelled.set()
 
     def close(self) -> None:
-        self._keep(None)
+        self._replace_cached(None)
 
     def check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
-        """Raises EtcdMesosError and OSError if a retry may succeed, as do `reading` and `copy`."""
-        answer = self._check(command)
-        if isinstance(answer, BackupDamaged):
-            return answer
-        point = evolve(answer.point, without_leased=command.source.without_leased)
-        if self._saved is not None:
-            point = evolve(point, without_alarms=self._saved.has_alarms())
+        """Find and verify the command's backup, and remove its alarms and, if asked, its leases.
+
+        Raises EtcdMesosError or OSError if a retry may succeed, as do `reader_for` and
+        `temporary_copy`.
+        """
+        result = self._check_source(command)
+        if isinstance(result, BackupDamaged):
+            return result
+        point = evolve(result.point, without_leased=command.source.without_leased)
+        if self._cached is not None:
+            point = evolve(point, without_alarms=self._cached.has_alarms())
         if _is_stripped(point):
-            point = self._stripped(point, command.seconds, command.room).point
-        return evolve(answer, point=point)
+            point = self._build_stripped(point, command.seconds, command.room).point
+        return evolve(result, point=point)
 
     def reading(
         self, point: RestorePoint, seconds: float, room: int
     ) -> tuple[RestorePoint, Reading]:
-        """How to read the snapshot of `point`.  If another scheduler has checked it, it is built
-        again, and the returned point may have another size and hash."""
+        """Return `point` and a function that opens its snapshot.
+
+        If another scheduler has built the snapshot, it is built again, and the returned point may
+        have another size and hash.
+        """
         if not (point.path or point.moment is not None or _is_stripped(point)):
             return point, partial(self._read, Source(name=point.name), seconds)
-        saved = self._saved
-        if saved is None or _recipe(saved.point) != _recipe(point):
-            saved = self._made_again(point, seconds, room)
-        return evolve(saved.point, closed=point.closed), saved.read
+        snapshot = self._cached
+        if snapshot is None or _content_key(snapshot.point) != _content_key(point):
+            snapshot = self._recreate(point, seconds, room)
+        return evolve(snapshot.point, closed=point.closed), snapshot.read
 
     @contextlib.contextmanager
     def copy(self, point: RestorePoint, seconds: float, room: int) -> Iterator[Path]:
-        """The snapshot of `point` as a file, in a temporary folder with space for another."""
+        """Yield the snapshot of `point` as a file, in a temporary folder with space for another."""
         point, read = self.reading(
             point, seconds + point.size / MIN_TRANSFER_BYTES_PER_SECOND, room
         )
@@ -123,56 +135,61 @@ class Snapshots:
                 file.writelines(blocks)
             yield path
 
-    def _stripped(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
+    def _build_stripped(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
+        """Build and cache the snapshot of `point` without alarms, and without leases if asked."""
         original = evolve(point, without_leased=False, without_alarms=False)
-        with self.copy(original, seconds, room) as whole:
-            path = whole.with_name("stripped.db")
-            made = strip(whole, path, leases=point.without_leased)
-            point = evolve(point, size=made.size, sha256=made.sha256)
-            if made.caveat not in point.caveat:  # another scheduler may have added it
-                point = evolve(point, caveat="; ".join(filter(None, [point.caveat, made.caveat])))
-            saved = Snapshot(point=point, content=path.open("rb"))
-        self._keep(saved)
-        return saved
+        with self.copy(original, seconds, room) as original_path:
+            path = original_path.with_name("stripped.db")
+            rebuilt = strip(original_path, path, leases=point.without_leased)
+            point = evolve(point, size=rebuilt.size, sha256=rebuilt.sha256)
+            if rebuilt.caveat not in point.caveat:  # another scheduler may have added it
+                point = evolve(
+                    point, caveat="; ".join(filter(None, [point.caveat, rebuilt.caveat]))
+                )
+            snapshot = Snapshot(point=point, content=path.open("rb"))
+        self._replace_cached(snapshot)
+        return snapshot
 
     @contextlib.contextmanager
     def _read(self, source: Source, seconds: float) -> Iterator[Iterator[bytes]]:
-        # Opened for each reading: a target is used from one thread at a time.
-        target, name = self._target(source.folder), source.within_folder.name
+        # Open a new target for each download, because a target serves one thread at a time.
+        target = self._open_target(source.folder)
+        name = source.within_folder.name
         with target.read(name + SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
             yield age.plaintext(blocks, self._keys, name)
 
-    # Found and read back
+    # Backups at a target
 
-    def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
+    def _check_source(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
+        """Check the command's source: a local path, another folder, or the cluster's own folder."""
         source = command.source
         if source.path:
-            return self._check_saved(command)
+            return self._check_local_path(command)
         try:
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
             cache = None if folder else self._cache
             repository = BackupRepository(
-                self._target(folder), cluster, _wall_clock, self._keys, cache
+                self._open_target(folder), cluster, _wall_clock, self._keys, cache
             )
-            answer = self._check_in(repository, command)
+            result = self._check_in_repository(repository, command)
         except (NoSuchBackup, BadUsage) as error:
             return BackupDamaged(source=source, name="", reason=str(error))
-        self._call_it(answer)
-        return answer
+        self._update_cached_point(result)
+        return result
 
-    def _check_in(
+    def _check_in_repository(
         self, repository: BackupRepository, command: CheckBackup
     ) -> BackupChecked | BackupDamaged:
-        self._keep(None)
-        tried = partial(self._try_backup, command, repository)
-        built = partial(self._build, command, repository)
-        return checked(command, repository, tried, built, self._recent())
+        self._replace_cached(None)
+        try_restore = partial(self._try_backup, command, repository)
+        build = partial(self._build, command, repository)
+        return checked(command, repository, try_restore, build, self._recent())
 
-    def _call_it(self, answer: BackupChecked | BackupDamaged) -> None:
-        """Know the snapshot that was made by the point that the controller will ask for."""
-        if self._saved is not None and isinstance(answer, BackupChecked):
-            self._saved = evolve(self._saved, point=answer.point)
+    def _update_cached_point(self, result: BackupChecked | BackupDamaged) -> None:
+        """Label the cached snapshot with the restore point that the controller will ask for."""
+        if self._cached is not None and isinstance(result, BackupChecked):
+            self._cached = evolve(self._cached, point=result.point)
 
     def _build(
         self,
@@ -181,32 +198,39 @@ class Snapshots:
         plan: Plan,
         seconds: float,
     ) -> Rebuilt:
+        """Build and cache the snapshot for `plan`, and test it if the command asks for that."""
         base = plan.base
         with private_folder(self._tools.folder, base.size) as folder:
             path = folder / "snapshot.db"
-            made = rebuild(repository, plan, path, seconds=seconds, room=command.room)
-            saved = Snapshot(point=moved(plan, made), content=path.open("rb"))
-        self._keep(saved)
+            rebuilt = rebuild(repository, plan, path, seconds=seconds, room=command.room)
+            snapshot = Snapshot(point=moved(plan, rebuilt), content=path.open("rb"))
+        self._replace_cached(snapshot)
         expected = base.data_hash if command.source.newest and not plan.exact else None
         trial = partial(
-            try_snapshot, saved.content, made.size, self._tools, self._cancelled, expected
+            try_snapshot, snapshot.content, rebuilt.size, self._tools, self._cancelled, expected
         )
-        self._try(command, base.etcd_version, trial)
-        return made
+        self._run_trial(command, base.etcd_version, trial)
+        return rebuilt
 
     def _try_backup(
         self, command: CheckBackup, repository: BackupRepository, manifest: Manifest, seconds: float
     ) -> bool:
+        """Test a backup in a scratch etcd if the command asks for it.  Return whether that ran."""
         if not command.source.newest:
             # An operator who names a backup may want it although its data differs.
             manifest = evolve(manifest, data_hash=None)
         trial = partial(
             rehearse, repository, manifest, self._tools, self._cancelled, seconds, with_log=False
         )
-        return self._try(command, manifest.etcd_version, trial)
+        return self._run_trial(command, manifest.etcd_version, trial)
 
-    def _try(self, command: CheckBackup, etcd_version: str, trial: Callable[[], object]) -> bool:
-        """Whether `trial` was run.  The core refuses a backup of a newer etcd, and says why."""
+    def _run_trial(
+        self, command: CheckBackup, etcd_version: str, trial: Callable[[], object]
+    ) -> bool:
+        """Run the trial restore if it is wanted and possible, and return whether it ran.
+
+        A backup of a newer etcd is skipped here, because the controller rejects it with a reason.
+        """
         if command.trial is Trial.NONE or self._tools.too_old_for(etcd_version):
             return False
         try:
@@ -220,29 +244,33 @@ class Snapshots:
             return False
         return True
 
-    def _target(self, folder: str) -> Target:
-        if folder and self._elsewhere is not None:
-            return self._elsewhere(folder)
+    def _open_target(self, folder: str) -> Target:
+        if folder and self._open_url is not None:
+            return self._open_url(folder)
         if self._opener is None:
             raise NoSuchBackup("this scheduler has no -backup-url")
         return self._opener()
 
-    # What was saved on this host
+    # Files and data directories on this host
 
-    def _check_saved(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
-        source, file = command.source, named(command.source.path)
+    def _check_local_path(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
+        """Check the snapshot file or data directory that the command names on this host."""
+        source = command.source
+        file = named(command.source.path)
         try:
             if str(file) in command.refused:
                 raise NoSuchBackup("there is no older backup")
-            if (logged := self._check_with_log(command, file)) is not None:
-                return logged
+            if (result_with_log := self._check_with_log(command, file)) is not None:
+                return result_with_log
             backup = backup_at(file, _wall_clock, command.request)
             if backup is not None:
                 file = file.with_name(backup.name + SNAPSHOT_SUFFIX)
-            saved = self._open(file, backup, source.at)
-            point = saved.point
-            trial = partial(try_snapshot, saved.content, point.size, self._tools, self._cancelled)
-            self._try(command, point.etcd_version, trial)
+            snapshot = self._open_local(file, backup, source.at)
+            point = snapshot.point
+            trial = partial(
+                try_snapshot, snapshot.content, point.size, self._tools, self._cancelled
+            )
+            self._run_trial(command, point.etcd_version, trial)
             return BackupChecked(source=source, point=point)
         except (NotSaved, NotRestorable) as error:
             return BackupDamaged(source=source, name=str(file), reason=str(error))
@@ -255,26 +283,41 @@ class Snapshots:
     def _check_with_log(
         self, command: CheckBackup, file: Path
     ) -> BackupChecked | BackupDamaged | None:
-        """The answer if `file` is in a cluster's folder, and its change log matters; else None."""
-        source, there = command.source, source_at(file)
-        if there is None or not command.with_log or (source.at is None and not there.newest):
+        """Check a local backup together with the change log in its folder.
+
+        Returns None if `file` is not in a cluster's folder, or the change log is not needed.
+        """
+        source = command.source
+        local_source = source_at(file)
+        if (
+            local_source is None
+            or not command.with_log
+            or (source.at is None and not local_source.newest)
+        ):
             return None
         repository = BackupRepository(
             DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys
         )
-        backups = [one for one in repository.catalogue().backups if there.name in ("", one.name)]
+        backups = [
+            backup
+            for backup in repository.catalogue().backups
+            if local_source.name in ("", backup.name)
+        ]
         if not (backups and (source.at or repository.log.folders())):
             return None
-        answer = self._check_in(repository, command)
-        if isinstance(answer, BackupDamaged):
-            name = answer.name + SNAPSHOT_SUFFIX if is_backup_name(answer.name) else answer.name
-            return evolve(answer, name=name and str(file.parent / name))
-        path = str(file.with_name(answer.point.name + SNAPSHOT_SUFFIX))
-        answer = BackupChecked(source=source, point=evolve(answer.point, name=path, path=path))
-        self._call_it(answer)
-        return answer
+        result = self._check_in_repository(repository, command)
+        if isinstance(result, BackupDamaged):
+            name = result.name + SNAPSHOT_SUFFIX if is_backup_name(result.name) else result.name
+            return evolve(result, name=name and str(file.parent / name))
+        path = str(file.with_name(result.point.name + SNAPSHOT_SUFFIX))
+        result = BackupChecked(source=source, point=evolve(result.point, name=path, path=path))
+        self._update_cached_point(result)
+        return result
 
-    def _open(self, file: Path, backup: Manifest | None, at: Moment | None = None) -> Snapshot:
+    def _open_local(
+        self, file: Path, backup: Manifest | None, at: Moment | None = None
+    ) -> Snapshot:
+        """Open and cache a local snapshot or data directory, rewound to `at` if that is set."""
         if self._tools.restorer is None:
             raise NotSaved("cannot be checked without etcdutl (before etcd 3.5: etcdctl)")
         opened = open_saved(
@@ -288,36 +331,39 @@ class Snapshots:
         if backup is not None:
             point = evolve(opened.point, etcd_version=backup.etcd_version)
             opened = evolve(opened, point=point)
-        self._keep(opened)
+        self._replace_cached(opened)
         if at is not None and at != END:
             with private_folder(self._tools.folder, opened.point.size) as folder:
                 opened = set_back(opened, at, folder)
-            self._keep(opened)
+            self._replace_cached(opened)
         return opened
 
-    def _made_again(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
+    def _recreate(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
+        """Build the snapshot of a point that is not cached, as after a scheduler failover."""
         if _is_stripped(point):
-            return self._stripped(point, seconds, room)
+            return self._build_stripped(point, seconds, room)
         if point.moment is None:
-            return self._open(Path(point.path), backup_at(Path(point.path), _wall_clock, Request()))
+            return self._open_local(
+                Path(point.path), backup_at(Path(point.path), _wall_clock, Request())
+            )
         source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
-        again = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=room)
-        answer = self._check(again)
-        if isinstance(answer, BackupDamaged):
-            raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
-        assert self._saved is not None
-        return self._saved
+        command = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=room)
+        result = self._check_source(command)
+        if isinstance(result, BackupDamaged):
+            raise NoSuchBackup(f"{result.name} {result.reason}".strip())
+        assert self._cached is not None
+        return self._cached
 
-    def _keep(self, saved: Snapshot | None) -> None:
-        before, self._saved = self._saved, saved
-        if before is not None:
-            before.content.close()
+    def _replace_cached(self, snapshot: Snapshot | None) -> None:
+        previous, self._cached = self._cached, snapshot
+        if previous is not None:
+            previous.content.close()
 
 
 def _is_stripped(point: RestorePoint) -> bool:
     return point.without_leased or point.without_alarms
 
 
-def _recipe(point: RestorePoint) -> tuple[str, Moment | None, bool, bool]:
-    """What decides the content of a snapshot."""
+def _content_key(point: RestorePoint) -> tuple[str, Moment | None, bool, bool]:
+    """Return the fields of `point` that determine its snapshot's content."""
     return point.name, point.moment, point.without_leased, point.without_alarms

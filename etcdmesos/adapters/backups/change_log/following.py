@@ -37,21 +37,30 @@ class Watching(Protocol):
     """A watch on all keys of one member, as in `adapters/etcd/watch.py`."""
 
     def look(self) -> tuple[int, Users]:
-        """The member's revision and users.  Raises RevisionCompacted and other EtcdMesosErrors."""
+        """Return the member's current revision and users.
+
+        Raises RevisionCompacted and other EtcdMesosErrors.
+        """
         ...
 
     def close(self) -> None:
-        """Hand over no more revisions."""
+        """Stop delivering revisions."""
         ...
 
 
 StartWatch = Callable[[ReadChanges, int, Callable[[Sequence[Revision]], None], TtlQueue], Watching]
-"""Starts a watch on the command's member that hands over the revisions above this one, and asks
-for the TTLs in the queue."""
+"""A function that starts a watch on the command's member.
+
+The watch passes all revisions after the specified one to the callback, and looks up the TTLs in the
+queue.
+"""
 
 
 class Following:
-    """One thread may carry out ReadChanges and DiscardChanges, and another one the rest."""
+    """Reads a cluster's changes into memory, and stores them as segments at the target.
+
+    One thread may carry out ReadChanges and DiscardChanges, and another one the rest.
+    """
 
     def __init__(
         self,
@@ -68,23 +77,23 @@ class Following:
         self._tail_bytes = tail_bytes
         self._tail: Tail | None = None
         self._watch: tuple[str, Watching] | None = None
-        """With the member's URL."""
+        """The URL of the watched member, and the watch."""
         self._log: ChangeLog | None = None
-        self._opened: Manifest | None = None
+        self._open_backup: Manifest | None = None
         self._public_keys: tuple[str, ...] = ()
         """The keys for the segments in the open folder."""
         self._written: set[Extent] = set()
         """The segments that this scheduler has put into the open folder."""
-        self._newest = 0
+        self._newest_revision = 0
         """The newest revision in the backup whose folder is open, or in its log."""
 
     def recent(self) -> Segment | None:
-        """The newest revisions, stored or not.  May be called from any thread."""
+        """Return the revisions in memory, stored or not.  May be called from any thread."""
         tail = self._tail
         return None if tail is None else tail.whole()
 
     def carry_out(self, command: Command) -> Event:
-        """Raises EtcdMesosError."""
+        """Execute a command of the follower, and return the result.  Raises EtcdMesosError."""
         if isinstance(command, ReadChanges):
             return self._read(command)
         if isinstance(command, DiscardChanges):
@@ -98,14 +107,14 @@ class Following:
         return self._store(command, self._log)
 
     def store_rest(self) -> None:
-        """Store what is left, as the scheduler ends; the cluster may end with it."""
-        tail, last = self._tail, self._opened
-        if tail is None or last is None:
+        """Store the unsaved revisions when the scheduler exits, as the cluster may stop with it."""
+        tail, backup = self._tail, self._open_backup
+        if tail is None or backup is None:
             return
-        storing = StoreSegment(cluster_id=last.cluster_id, backup=last.name)
+        command = StoreSegment(cluster_id=backup.cluster_id, backup=backup.name)
         with contextlib.suppress(EtcdMesosError):
             while tail.state().unstored:
-                self.carry_out(storing)
+                self.carry_out(command)
 
     def stop_watch(self) -> None:
         watch, self._watch = self._watch, None
@@ -113,7 +122,9 @@ class Following:
             watch[1].close()
 
     def _read(self, command: ReadChanges) -> Event:
-        tail, cluster_id = self._tail_for(command), command.cluster_id
+        """Watch the command's member, poll its revision, and report the state of the tail."""
+        tail = self._tail_for(command)
+        cluster_id = command.cluster_id
         if self._watch is None or self._watch[0] != command.client_url:
             self.stop_watch()
             watch = self._start_watch(command, tail.state().last, tail.add, tail.ttls)
@@ -130,48 +141,63 @@ class Following:
         return ChangesRead(cluster_id=cluster_id, tail=tail.state())
 
     def _tail_for(self, command: ReadChanges) -> Tail:
-        tail, at = self._tail, command.restart_at
+        """Return the current tail, or a new one if the cluster changed or the log must restart."""
+        tail = self._tail
+        restart_at = command.restart_at
         if tail is not None and tail.cluster_id == command.cluster_id:
             state = tail.state()
-            if not at or state.stored <= at <= state.last:  # the watch has caught up meanwhile
+            if (
+                not restart_at or state.stored <= restart_at <= state.last
+            ):  # the watch has caught up meanwhile
                 return tail
         self.stop_watch()
-        self._tail = Tail(command.cluster_id, at, self._clock, self._tail_bytes)
+        self._tail = Tail(command.cluster_id, restart_at, self._clock, self._tail_bytes)
         return self._tail
 
     def _open(self, command: OpenLog, log: ChangeLog) -> Event:
+        """Continue the log in the folder of the backup `command.base`.
+
+        Segments with later revisions are copied from the previous backup's folder, to leave no gap.
+        """
         base, previous = command.base, command.previous
-        own, logs = list(log.extents(base.name)), {}
+        extents = list(log.extents(base.name))
+        logs = {}
         if previous is not None:
-            theirs = log.extents(previous.name)
-            logs[previous.name] = merge_extents(theirs)
-            reached, have = last_reachable_revision(own, base.revision), set(own)
+            previous_extents = log.extents(previous.name)
+            logs[previous.name] = merge_extents(previous_extents)
+            reached = last_reachable_revision(extents, base.revision)
+            present = set(extents)
             # Segments for other keys are not copied: the follower reads their revisions again.
             same_keys = key_fault(previous, command.public_keys, None) is None
             written = self._written if self._public_keys == command.public_keys else set()
-            for extent in theirs if same_keys else sorted(written.intersection(theirs)):
-                if extent.last > reached and extent not in have:
+            for extent in (
+                previous_extents if same_keys else sorted(written.intersection(previous_extents))
+            ):
+                if extent.last > reached and extent not in present:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, previous.name, base.name)
-                        own.append(extent)
-        self._opened, self._public_keys, self._written = base, command.public_keys, set()
-        self._newest = max([base.revision, *(extent.last for extent in own)])
-        logs[base.name] = merge_extents(own)
+                        extents.append(extent)
+        self._open_backup = base
+        self._public_keys = command.public_keys
+        self._written = set()
+        self._newest_revision = max([base.revision, *(extent.last for extent in extents)])
+        logs[base.name] = merge_extents(extents)
         return LogOpened(
-            cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(own)
+            cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(extents)
         )
 
     def _store(self, command: StoreSegment, log: ChangeLog) -> Event:
+        """Write the tail's next segment to the target.  After a gap it is marked as resumed."""
         tail = self._tail
         if tail is None or tail.cluster_id != command.cluster_id:
             raise EtcdMesosError("the changes of that cluster are no longer in memory")
         segment = tail.next_segment(closed=command.closed)
-        if 0 < self._newest < segment.extent.after:
+        if 0 < self._newest_revision < segment.extent.after:
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._public_keys)
         tail.mark_stored(segment)
         self._written.add(segment.extent)
-        self._newest = max(self._newest, segment.extent.last)
+        self._newest_revision = max(self._newest_revision, segment.extent.last)
         return SegmentStored(
             cluster_id=command.cluster_id,
             backup=command.backup,

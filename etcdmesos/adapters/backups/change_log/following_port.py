@@ -1,4 +1,4 @@
-"""The port of the change log: real watches, and a thread each for them and for the target."""
+"""The change log's port, with one thread for the watch on etcd and one for the target."""
 
 from __future__ import annotations
 
@@ -27,17 +27,20 @@ def watcher(
     tls_identity: IdentityProvider | None,
     external_tls_identity: IdentityProvider | None,
 ) -> StartWatch:
-    """Watches real members; the arguments are those of EtcdAdapter."""
+    """Return a function that starts a watch on a member.  The arguments are as for EtcdAdapter."""
 
     def start(
-        command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None], ttls: TtlQueue
+        command: ReadChanges,
+        after: int,
+        on_revisions: Callable[[Sequence[Revision]], None],
+        ttls: TtlQueue,
     ) -> Watching:
         identity = (external_tls_identity or tls_identity) if command.outside else tls_identity
         return Watch(
             command.client_url,
             command.cluster_id,
             after,
-            take,
+            on_revisions,
             ttls,
             user=user,
             tls_identity=identity,
@@ -64,7 +67,7 @@ class ChangeLogPort(Port):
         return self._following.carry_out(command)
 
     def close(self) -> None:
-        """Store what is left, for `close_seconds` at most."""
+        """Stop the watch, and store the unsaved revisions for at most `close_seconds`."""
         self._following.stop_watch()
         if not self._closed:
             self._worker.do(self._following.store_rest)

@@ -9,13 +9,13 @@ from collections.abc import Callable
 from etcdmesos.backups.changes import ClockStep
 
 TOLERANCE = 1.0
-"""Seconds.  A smaller step is followed at once."""
+"""A step of the system clock up to this size is followed at once."""
 SETTLE = 300.0
-"""A step that has lasted so many seconds counts as a correction."""
+"""A step that has lasted this long counts as a correction."""
 
 
 class LogClock:
-    """During a step it advances with the monotonic clock.  May be used from any thread."""
+    """A thread-safe wall clock that follows the monotonic clock when the system clock steps."""
 
     def __init__(
         self,
@@ -30,25 +30,31 @@ class LogClock:
         """How the system clock differed at the last reading; None if it agreed."""
 
     def now(self) -> float:
+        """Return the Unix time without any unsettled step of the system clock, and update
+        `step`."""
         with self._lock:
             before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
             steady = after + self._offset
             if after - before > TOLERANCE / 10:  # the thread was paused between the readings
                 return steady
             if abs(wall - steady) <= TOLERANCE:
-                self._offset, self.step = wall - after, None
+                self._offset = wall - after
+                self.step = None
                 return wall
             if self.step is None or abs(wall - steady - self.step.seconds) > TOLERANCE:
                 self.step = ClockStep(self.step.since if self.step else steady, wall - steady)
             return steady
 
     def follow_step(self, *, backwards: bool) -> float:
-        """Follow a step that has lasted, but into the past only if `backwards`.  Returns by how
-        many seconds this clock has moved."""
+        """Adopt a step that has lasted SETTLE_SECONDS, and return the seconds this clock moved.
+
+        A step into the past is adopted only if `backwards` is true.
+        """
         now = self.now()
         with self._lock:
             step = self.step
             if step is None or now < step.since + SETTLE or (step.seconds < 0 and not backwards):
                 return 0.0
-            self._offset, self.step = self._offset + step.seconds, None
+            self._offset = self._offset + step.seconds
+            self.step = None
             return step.seconds

@@ -31,11 +31,11 @@ from etcdmesos.etcd.hashes import DataHash
 READ_SECONDS = 10 * SHORT.total
 SUSPECT = ".suspect"
 """A file with a segment's name and this suffix takes that segment out of use."""
-_HASH = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
+_HASH_FILE_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
 
 
 class ChangeLog:
-    """May be used from one thread at a time.  Every call may raise TargetFailed."""
+    """Reads and writes segments, from one thread at a time.  Every call may raise TargetFailed."""
 
     def __init__(self, target: Target, keys: age.PrivateKeys = age.NO_KEYS) -> None:
         """`target` is the cluster's folder.  Only `read` needs `keys`."""
@@ -43,11 +43,11 @@ class ChangeLog:
         self._keys = keys
 
     def folders(self) -> set[str]:
-        """The backups that have a folder, even if they are gone."""
+        """Return the names of the backups that have a log folder, including deleted backups."""
         return {backup_name_of_file(folder, LOG_SUFFIX) for folder in self._target.folders()} - {""}
 
     def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
-        """The `extents` of each of these backups."""
+        """Return the `extents` of each of these backups."""
         # Only S3 has this method.  It is not a part of the protocol that other targets implement.
         if list_together := getattr(self._target, "files_in_folders", None):
             listings = list_together([backup + LOG_SUFFIX for backup in folders])
@@ -55,11 +55,14 @@ class ChangeLog:
         return read_each(folders, self.extents)
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
-        """The segments in that backup's folder, oldest first, except those marked as suspect."""
+        """Return the segments in a backup's folder, oldest first, except the suspect ones."""
         return _trusted_extents(self._target.below(backup + LOG_SUFFIX).files())
 
     def with_later(self, backups: Sequence[str]) -> list[str]:
-        """These backups of one timeline, and its later folders, whose backups may be gone."""
+        """Return `backups`, followed by the other log folders of their timeline after the first.
+
+        The backups of those folders may have been deleted.
+        """
         later = {
             folder
             for first in backups[:1]
@@ -71,7 +74,7 @@ class ChangeLog:
         return [*backups, *sorted(later.difference(backups), key=backup_name_order)]
 
     def mark(self, backup: str, suspect: SuspectLog) -> None:
-        """Mark the oldest segment first, so that no restore gets past it."""
+        """Mark the segments that `suspect` covers, oldest first, so no restore gets past them."""
         folder = self._target.below(backup + LOG_SUFFIX)
         for extent in self.extents(backup):
             if suspect.covers(suspect.cluster_id, extent):
@@ -82,17 +85,17 @@ class ChangeLog:
         content = encode(segment)
         if recipients:
             content = b"".join(age.encrypt([content], len(content), recipients)[1])
-        self._put(backup, segment.extent, content)
+        self._write_verified(backup, segment.extent, content)
 
     def copy(self, extent: Extent, source: str, to: str) -> None:
         """Copy a segment from one backup's folder to another's, without decrypting it."""
-        self._put(to, extent, self._content(source, extent))
+        self._write_verified(to, extent, self._read_raw(source, extent))
 
     def read(self, folder: str, cluster_id: str, extent: Extent) -> Segment:
-        """Raises BadSegment and NoKey, too."""
+        """Download, decrypt and decode a segment.  Raises BadSegment, NoKey and TargetFailed."""
         name = segment_path(folder, extent)
         try:
-            stored = self._content(folder, extent)
+            stored = self._read_raw(folder, extent)
             content = b"".join(age.plaintext(iter([stored]), self._keys, name))
         except NotThere:
             raise BadSegment("is missing") from None
@@ -101,14 +104,18 @@ class ChangeLog:
         return decode(content, cluster_id, extent)
 
     def write_hash(self, backup: str, agreed: DataHash) -> None:
-        """Store a hash that a majority reported after that backup.  The file's name says it all."""
+        """Store a hash that a majority reported after `backup`, encoded in the name of a file."""
         file = f"{agreed.revision}-{agreed.compact_revision}-{agreed.value}.hash"
         self._target.below(backup + LOG_SUFFIX).write(file, b"\n")
 
     def newest_hash(self, backup: str, revision: int) -> DataHash | None:
-        """The newest stored hash that a snapshot of `revision` can be compared with.  etcd hashes
-        its compacted revision only while that is also its newest."""
-        names = filter(None, map(_HASH.fullmatch, self._target.below(backup + LOG_SUFFIX).files()))
+        """Return the newest stored hash that a snapshot of `revision` can be compared with.
+
+        etcd can hash its compacted revision only while that is also its newest.
+        """
+        names = filter(
+            None, map(_HASH_FILE_NAME.fullmatch, self._target.below(backup + LOG_SUFFIX).files())
+        )
         usable = (
             DataHash(revision=hashed, compact_revision=compacted, value=value)
             for hashed, compacted, value in (map(int, name.groups()) for name in names)
@@ -120,16 +127,16 @@ class ChangeLog:
         """Remove all segments of that backup."""
         self._target.delete_folder(backup + LOG_SUFFIX)
 
-    def _put(self, backup: str, extent: Extent, content: bytes) -> None:
-        """A segment counts as soon as it is listed, so one that is not verified is deleted."""
+    def _write_verified(self, backup: str, extent: Extent, content: bytes) -> None:
+        """Write a segment and read it back.  Delete it if it differs, or restores would use it."""
         folder = self._target.below(backup + LOG_SUFFIX)
         folder.write(extent.file, content)
-        if self._content(backup, extent) != content:
+        if self._read_raw(backup, extent) != content:
             with contextlib.suppress(TargetFailed):
                 folder.delete(extent.file)
             raise TargetFailed(f"{segment_path(backup, extent)} was damaged during the upload")
 
-    def _content(self, backup: str, extent: Extent) -> bytes:
+    def _read_raw(self, backup: str, extent: Extent) -> bytes:
         content = bytearray()
         with self._target.below(backup + LOG_SUFFIX).read(
             extent.file, seconds=READ_SECONDS
@@ -142,6 +149,7 @@ class ChangeLog:
 
 
 def _trusted_extents(listing: Sequence[str]) -> tuple[Extent, ...]:
+    """Return the extents of the listed segments that have no suspect marker, oldest first."""
     files = set(listing)
     trusted = (file for file in files if file + SUSPECT not in files)
     return tuple(sorted(filter(None, map(Extent.from_file_name, trusted)), key=extent_order))

@@ -26,42 +26,44 @@ from etcdmesos.change_log.model import SEGMENT_BYTES, TailState
 
 TAIL_BYTES = 64 * 1024 * 1024
 UNWATCHED = 2.5
-"""The member is asked every second.  After so many seconds without an answer, a revision may be
-much older than its arrival."""
-_TICK = 0.001
+"""The member is polled every second.
+
+After this long without a response, a revision may be much older than its arrival.
+"""
+_TICK_SECONDS = 0.001
 """Segments' times are kept to the millisecond."""
 
 
 class Tail:
-    """May be used from any thread."""
+    """A thread-safe buffer of consecutive revisions, which tracks how many are stored."""
 
     def __init__(
         self, cluster_id: str, after: int, clock: LogClock, limit: int = TAIL_BYTES
     ) -> None:
-        """It begins above revision `after`, which the cluster has now."""
+        """Start after the cluster's current revision, `after`.  Keep about `limit` bytes."""
         now = clock.now()
         self.cluster_id = cluster_id
         self.ttls = TtlQueue(self._add_ttls)
         self._clock = clock
-        self._limit = limit
+        self._max_bytes = limit
         self._lock = threading.Lock()
         self._revisions: deque[Revision] = deque()
         self._bytes = 0
         self._after = self._last = after
         self._since = self._until = now
         self._stored, self._stored_until = after, now
-        """Where the next segment begins."""
+        """The revision and the time after which the next segment begins."""
         self._unstored_bytes = 0
         self._users: list[tuple[float, Users]] = []
         self._unwatched: deque[tuple[float, float]] = deque()
         self._offered = after
         """The last revision of any segment that may have reached the target."""
         self._late_ttls: list[Ttl] = []
-        """For revisions up to `_offered`, and not stored yet."""
+        """The unstored TTLs that arrived for revisions up to `_offered`."""
         self._stored_step: ClockStep | None = None
 
     def add(self, revisions: Sequence[Revision]) -> None:
-        """Append those that continue it, with the present time."""
+        """Append the revisions that follow without a gap, stamped with the current time."""
         with self._lock:
             now = max(self._clock.now(), self._until)
             for number, _, changes, leases in revisions:
@@ -73,13 +75,15 @@ class Tail:
                 self._revisions.append(revision)
                 if leases:
                     self.ttls.add(revision)
-                self._last, self._until, size = revision.number, revision.at, revision.size
+                self._last, self._until = revision.number, revision.at
+                size = revision.size
                 self._bytes += size
                 self._unstored_bytes += size
-            while self._bytes > self._limit and len(self._revisions) > 1:
+            while self._bytes > self._max_bytes and len(self._revisions) > 1:
                 self._drop_oldest()
 
     def _add_ttls(self, ttls: Sequence[Ttl]) -> None:
+        """Add lease TTLs to their revisions.  If one may be stored, queue its TTLs separately."""
         with self._lock:
             self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._offered)
             for number, seconds in ttls_by_revision(ttls).items():
@@ -88,7 +92,8 @@ class Tail:
 
     def _drop_oldest(self) -> None:
         oldest = self._revisions.popleft()
-        self._after, self._since, size = oldest.number, oldest.at, oldest.size
+        self._after, self._since = oldest.number, oldest.at
+        size = oldest.size
         self._bytes -= size
         if oldest.number > self._stored:
             self._stored, self._stored_until = oldest.number, oldest.at
@@ -98,7 +103,10 @@ class Tail:
             self._unwatched.popleft()
 
     def confirm(self, revision: int, users: Users, at: float) -> None:
-        """A member that was asked at `at` had this revision and these users."""
+        """Record the revision and the users that a member reported when it was polled at `at`.
+
+        If the tail has that revision, it is known to be complete up to that time.
+        """
         with self._lock:
             if revision <= self._last:
                 self._until = max(self._until, min(at, self._clock.now()))
@@ -122,12 +130,14 @@ class Tail:
             )
 
     def next_segment(self, *, closed: bool = False) -> Segment:
-        """The oldest revisions that are not stored; it may be empty.  It is `closed` only if it has
-        all of them."""
+        """Return a segment with the oldest unstored revisions, which may be none.
+
+        It is marked `closed` only if it has all of them.
+        """
         with self._lock:
             if self._stored_step is not None:
                 # Segments that end at the same revision are ordered by their times.
-                self._shift(self._clock.follow_step(backwards=self._last > self._offered))
+                self._shift_times(self._clock.follow_step(backwards=self._last > self._offered))
             newest_first = itertools.islice(reversed(self._revisions), self._last - self._stored)
             taken: list[Revision] = []
             size = 0
@@ -138,12 +148,14 @@ class Tail:
                 size += revision.size
             self._offered = max(self._offered, self._stored + len(taken))
             complete = self._stored + len(taken) == self._last
-            until = max(self._until if complete else taken[-1].at, self._stored_until + _TICK)
+            until = max(
+                self._until if complete else taken[-1].at, self._stored_until + _TICK_SECONDS
+            )
             return self._segment(
                 taken, self._stored, self._stored_until, until, closed and complete
             )
 
-    def _shift(self, seconds: float) -> None:
+    def _shift_times(self, seconds: float) -> None:
         """Move all times with the clock.  From now on, earlier moments are found at the target."""
         if not seconds:
             return
@@ -154,17 +166,17 @@ class Tail:
         self._until = max(self._until + seconds, self._since)
 
     def mark_stored(self, segment: Segment) -> None:
-        """`segment` is the last one from `next_segment`."""
+        """Record that the target has `segment`, which must be the latest from `next_segment`."""
         with self._lock:
             del self._late_ttls[: len(segment.late_ttls)]
             self._stored_step = segment.clock_step
-            new = (one for one in segment.revisions if one.number > self._stored)
-            self._unstored_bytes -= sum(one.size for one in new)
+            new = (revision for revision in segment.revisions if revision.number > self._stored)
+            self._unstored_bytes -= sum(revision.size for revision in new)
             if segment.extent.last >= self._stored:
                 self._stored, self._stored_until = segment.extent.last, segment.extent.until
 
     def whole(self) -> Segment:
-        """All of it, stored or not."""
+        """Return all revisions in memory, stored or not, as one segment."""
         with self._lock:
             return self._segment(self._revisions, self._after, self._since, self._until, False)
 
@@ -183,13 +195,13 @@ class Tail:
             extent=extent,
             revisions=tuple(revisions),
             users=self._users_between(since, until),
-            unwatched=tuple(one for one in self._unwatched if since < one[1] <= until),
+            unwatched=tuple(period for period in self._unwatched if since < period[1] <= until),
             late_ttls=tuple(self._late_ttls),
             awaits_ttls=self.ttls.oldest(),
             clock_step=self._clock.step,
         )
 
     def _users_between(self, since: float, until: float) -> tuple[tuple[float, Users], ...]:
-        """The state at `since`, and later ones."""
-        before = [one for one in self._users if one[0] <= since]
-        return (*before[-1:], *(one for one in self._users if since < one[0] <= until))
+        """Return the timestamped state of the users at `since`, and its changes up to `until`."""
+        before = [entry for entry in self._users if entry[0] <= since]
+        return (*before[-1:], *(entry for entry in self._users if since < entry[0] <= until))

@@ -1,7 +1,8 @@
-"""The request path of all targets that speak HTTP: shared connections, retries, downloads, pages.
+"""Request code for all targets that use HTTP: shared connections, retries, downloads and paging.
 
-`answered` and `call` make one attempt.  A target passes them to `retried` or `download`, so that
-each attempt is signed again, or goes to the server that is active by then.
+`open_response` and `call` make one attempt.  A target passes them to `with_retries` or `download`,
+so that each attempt is signed again, or goes to the server that is active by then.  Error messages
+start with the argument `action`, such as "reading FILE".
 """
 
 from __future__ import annotations
@@ -65,12 +66,12 @@ CONNECTIONS = Pool()
 """Shared by the whole process, because many commands open a target of their own."""
 atexit.register(CONNECTIONS.close)
 _answered_at: dict[str, float] = {}
-"""By host:port."""
+"""The time of the last response from each host:port."""
 
 Explain = Callable[[bytes], str]
-"""What a refusal's body says, in a line without secrets; "" for nothing."""
+"""A function that turns an error's body into one line without secrets, or into ""."""
 Get = Callable[[Mapping[str, str], Limits], AbstractContextManager[Response]]
-"""One attempt to read a file, with additional headers.  Must accept the statuses in `CONTENT`."""
+"""One attempt to read a file, with additional headers.  It must accept `CONTENT_STATUSES`."""
 CONTENT = (200, 206)
 
 
@@ -81,22 +82,24 @@ CONTENT = (200, 206)
 def answered(
     method: str,
     url: str,
-    what: str,
+    action: str,
     limits: Limits,
     *,
     headers: Mapping[str, str] | None = None,
     body: bytes = b"",
-    welcome: Collection[int],
+    ok_statuses: Collection[int],
     explain: Explain = said,
     on_refusal: Callable[[Response, bytes], None] | None = None,
 ) -> Iterator[Response]:
-    """The response, if its status is `welcome`.  Raises TargetFailed, starting with `what`.
+    """Send one request, and yield the response if its status is in `ok_statuses`.
 
-    `on_refusal` gets any other response with its body, and may raise a more specific error.
+    Otherwise raises TargetFailed with a message that starts with `action`.  `on_refusal` first gets
+    the error response with its body, and may raise a more specific error.
     """
-    # In blocks, as each must be sent within the idle limit.
+    # Send the body in blocks, because each write must finish within the idle timeout.
     blocks = (body[at : at + BLOCK_BYTES] for at in range(0, len(body), BLOCK_BYTES))
-    server, began = url.partition("://")[2].partition("/")[0], time.monotonic()
+    server = url.partition("://")[2].partition("/")[0]
+    began = time.monotonic()
     try:
         with request(
             method,
@@ -107,54 +110,56 @@ def answered(
             limits=limits,
             proxied=True,
             pool=CONNECTIONS,
-        ) as answer:
+        ) as response:
             _answered_at[server] = time.monotonic()
-            if answer.status in welcome:
-                yield answer
+            if response.status in ok_statuses:
+                yield response
                 return
-            refusal = answer.body(ANSWER_BYTES)
+            error_body = response.body(ANSWER_BYTES)
     except RequestFailed as error:
         silent = isinstance(error, NotConnected) or isinstance(error.__cause__, TimeoutError)
         dead = silent and _answered_at.get(server, -math.inf) < began - ALIVE_SECONDS
-        final = dead or isinstance(error, BadAnswer)
-        raise (TargetFailed if final else TargetBusy)(f"{what}: {error}") from error
+        permanent = dead or isinstance(error, BadAnswer)
+        raise (TargetFailed if permanent else TargetBusy)(f"{action}: {error}") from error
     if on_refusal:
-        on_refusal(answer, refusal)
-    why = explain(refusal) or _moved_to(answer) or what_to_set(answer.status)
-    line = f"{what}: refused with {answer.status}" + (f" ({why})" if why else "")
-    kind = {403: Withheld, 404: NotThere}.get(answer.status, TargetFailed)
-    raise (TargetBusy if may_pass(answer.status, why) else kind)(line)
+        on_refusal(response, error_body)
+    reason = explain(error_body) or _describe_redirect(response) or what_to_set(response.status)
+    message = f"{action}: refused with {response.status}" + (f" ({reason})" if reason else "")
+    error_type = {403: Withheld, 404: NotThere}.get(response.status, TargetFailed)
+    raise (TargetBusy if may_pass(response.status, reason) else error_type)(message)
 
 
 def call(
     method: str,
     url: str,
-    what: str,
+    action: str,
     limits: Limits,
     *,
     headers: Mapping[str, str],
     body: bytes = b"",
-    welcome: Collection[int] = (200, 201, 204),
+    ok_statuses: Collection[int] = (200, 201, 204),
 ) -> bytes:
-    """The body of the response.  Raises TargetFailed."""
-    with answered(method, url, what, limits, headers=headers, body=body, welcome=welcome) as answer:
-        return answer.body(ANSWER_BYTES)
+    """Send one request, and return the response's body.  Raises TargetFailed."""
+    with answered(
+        method, url, action, limits, headers=headers, body=body, ok_statuses=ok_statuses
+    ) as response:
+        return response.body(ANSWER_BYTES)
 
 
-def _moved_to(answer: Response) -> str:
-    """The server to which a redirect leads, for the operator: it is followed nowhere, as what we
-    send there would be secrets."""
+def _describe_redirect(response: Response) -> str:
+    """Return a message that names a redirect's destination, or "" if this is no redirect.
+
+    The redirect is not followed, because that would send secrets to another server.
+    """
     with contextlib.suppress(ValueError):
-        to = urlsplit(answer.headers.get("location", ""))
-        if 300 <= answer.status < 400 and to.scheme and to.hostname:
-            return (
-                f"this address redirects to {to.scheme}://{printable(to.netloc.rpartition('@')[2])}"
-            )
+        location = urlsplit(response.headers.get("location", ""))
+        if 300 <= response.status < 400 and location.scheme and location.hostname:
+            return f"this address redirects to {location.scheme}://{printable(location.netloc.rpartition('@')[2])}"
     return ""
 
 
 def writing(size: int) -> Limits:
-    """The limits of writing a file of `size` bytes."""
+    """Return the timeouts for writing a file of `size` bytes."""
     return Limits(
         idle=SHORT.idle + size // _STORED_BYTES_PER_SECOND,
         total=SHORT.total + size // SLOWEST_BYTES_PER_SECOND,
@@ -179,30 +184,33 @@ class _Backoff:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._until = time.monotonic() + limits.total
+        self._deadline = time.monotonic() + limits.total
         self._failures: list[float] = []
 
     def limits(self) -> Limits:
-        return evolve(self._limits, total=self._until - time.monotonic(), whole=self._limits.total)
+        return evolve(
+            self._limits, total=self._deadline - time.monotonic(), whole=self._limits.total
+        )
 
     def note_progress(self) -> None:
         self._failures.clear()
 
     def pause_or_raise(self, error: TargetBusy) -> None:
+        """Sleep before the next retry, or raise `error` if the retries or the time are used up."""
         self._failures.append(now := time.monotonic())
         if len(self._failures) > len(PAUSES):
             raise error
         pause = PAUSES[len(self._failures) - 1] * random.SystemRandom().uniform(0.8, 1.2)
-        if now + pause >= min(self._until, self._failures[0] + RETRY_SECONDS):
+        if now + pause >= min(self._deadline, self._failures[0] + RETRY_SECONDS):
             raise error
         time.sleep(pause)
 
 
 @contextlib.contextmanager
-def download(get: Get, what: str, seconds: float) -> Iterator[Iterator[bytes]]:
-    """A file's blocks, as `Target.read` returns them.  A download that breaks is continued."""
+def download(get: Get, action: str, seconds: float) -> Iterator[Iterator[bytes]]:
+    """Yield a file's blocks, as `Target.read` does.  An interrupted download is resumed."""
     idle = min(IDLE_SECONDS, max(SHORT.idle, seconds / 3))  # leaves time for a retry
-    blocks = _Download(what).blocks(get, _Backoff(Limits(idle=idle, total=seconds)))
+    blocks = _Download(action).blocks(get, _Backoff(Limits(idle=idle, total=seconds)))
     with contextlib.closing(blocks):
         first = tuple(itertools.islice(blocks, 1))  # raises now if the file is missing
         yield itertools.chain(first, blocks)
@@ -211,21 +219,26 @@ def download(get: Get, what: str, seconds: float) -> Iterator[Iterator[bytes]]:
 class _Download:
     """Joins the responses of several attempts, but never those of two versions of the file."""
 
-    def __init__(self, what: str) -> None:
-        self._changed = f"{what}: the file changed while it was being read"
+    def __init__(self, action: str) -> None:
+        self._changed_message = f"{action}: the file changed while it was being read"
         self._size = self._checksum = 0
-        """Of the bytes delivered so far."""
+        """The size and the CRC of the bytes delivered so far."""
         self._etag = ""
 
     def blocks(self, get: Get, backoff: _Backoff) -> Generator[bytes, None, None]:
+        """Yield the file's blocks.  Retries ask for a range if the server sent a strong ETag."""
         while True:
             # One byte is read again, because a range that starts at the end would be rejected.
             ranged = self._size and self._etag.startswith('"')
             headers = {"Range": f"bytes={self._size - 1}-"} if ranged else {}
             try:
-                with get(headers, backoff.limits()) as answer:
-                    rest = self._of_range if ranged and answer.status == 206 else self._of_whole
-                    for block in filter(None, rest(answer)):
+                with get(headers, backoff.limits()) as response:
+                    resume = (
+                        self._resume_from_range
+                        if ranged and response.status == 206
+                        else self._resume_from_start
+                    )
+                    for block in filter(None, resume(response)):
                         self._size += len(block)
                         self._checksum = zlib.crc32(block, self._checksum)
                         backoff.note_progress()
@@ -234,22 +247,27 @@ class _Download:
             except TargetBusy as error:
                 backoff.pause_or_raise(error)
 
-    def _of_range(self, answer: Response) -> Iterator[bytes]:
-        if answer.headers.get("etag") != self._etag:
-            raise TargetFailed(self._changed)
-        blocks = answer.blocks()
+    def _resume_from_range(self, response: Response) -> Iterator[bytes]:
+        """Yield a range response without its first, repeated byte.  The ETag must be unchanged."""
+        if response.headers.get("etag") != self._etag:
+            raise TargetFailed(self._changed_message)
+        blocks = response.blocks()
         yield next(blocks, b"")[1:]
         yield from blocks
 
-    def _of_whole(self, answer: Response) -> Iterator[bytes]:
+    def _resume_from_start(self, response: Response) -> Iterator[bytes]:
         """Skip the bytes that were delivered, and check that they are the same."""
-        blocks, skip, checksum, rest = answer.blocks(), self._size, 0, b""
+        blocks = response.blocks()
+        skip = self._size
+        checksum = 0
+        rest = b""
         while skip and (block := next(blocks, b"")):
             old, rest = block[:skip], block[skip:]
-            skip, checksum = skip - len(old), zlib.crc32(old, checksum)
+            skip -= len(old)
+            checksum = zlib.crc32(old, checksum)
         if skip or checksum != self._checksum:
-            raise TargetFailed(self._changed)
-        self._etag = answer.headers.get("etag", "")
+            raise TargetFailed(self._changed_message)
+        self._etag = response.headers.get("etag", "")
         yield rest
         yield from blocks
 
@@ -260,21 +278,23 @@ Query = Mapping[str, str]
 
 
 def all_pages(
-    page: Callable[[Query], tuple[Sequence[T], Query | None]], query: Query, what: str
+    page: Callable[[Query], tuple[Sequence[T], Query | None]], query: Query, action: str
 ) -> tuple[T, ...]:
-    """All entries of a listing, or TargetFailed.  `page` returns the entries for a query, and the
-    query for the next page if there is one."""
-    found: dict[T, None] = {}
+    """Return all entries of a paged listing.  Raises TargetFailed if the pages repeat or never end.
+
+    `page` returns the entries for a query, and the query for the next page if there is one.
+    """
+    seen: dict[T, None] = {}
     for _ in range(MOST_PAGES):
-        entries, following = page(query)
-        repeated = bool(entries) and all(entry in found for entry in entries)
-        found.update(dict.fromkeys(entries))
-        if following is None:
-            return tuple(found)
-        if repeated or following == query:
+        entries, next_query = page(query)
+        repeated = bool(entries) and all(entry in seen for entry in entries)
+        seen.update(dict.fromkeys(entries))
+        if next_query is None:
+            return tuple(seen)
+        if repeated or next_query == query:
             break
-        query = following
+        query = next_query
     raise TargetFailed(
-        f"{what}: the server cut the list off after {len(found)} names and does not send the rest: "
-        "check the server and any proxy before it"
+        f"{action}: the server cut the list off after {len(seen)} names and does not send the "
+        "rest: check the server and any proxy before it"
     )

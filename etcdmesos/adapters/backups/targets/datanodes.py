@@ -22,7 +22,7 @@ log = get_logger(__name__)
 
 EXCLUDE_SECONDS = 630.0
 """By default, a NameNode declares a silent DataNode dead after this time."""
-_EXTRA_DRAWS = 4
+_EXTRA_ATTEMPTS = 4
 
 
 class DataNodes:
@@ -30,12 +30,15 @@ class DataNodes:
 
     def __init__(self) -> None:
         self._failed_at: dict[str, float] = {}
-        """By host name."""
+        """The time of each host's last failure."""
 
     def choose(self, ask_namenode: Callable[[Query], str]) -> str:
-        """Return the URL from `ask_namenode`, which must add its argument to the request."""
+        """Return a DataNode's URL from `ask_namenode`, avoiding failed DataNodes if possible.
+
+        `ask_namenode` must add its argument to the request's query.
+        """
         excluded = self._excluded()
-        draws_left = _EXTRA_DRAWS
+        attempts_left = _EXTRA_ATTEMPTS
         while excluded:
             try:
                 location = ask_namenode({"excludedatanodes": ",".join(excluded)})
@@ -44,9 +47,9 @@ class DataNodes:
                 continue
             # If the client's machine has no DataNode, Hadoop 2.7 picks a random one for a new file,
             # and ignores the exclusions.
-            if _host_of(location) not in excluded or not draws_left:
+            if _host_of(location) not in excluded or not attempts_left:
                 return location
-            draws_left -= 1
+            attempts_left -= 1
         return ask_namenode({})
 
     def exclude(self, location: str) -> None:

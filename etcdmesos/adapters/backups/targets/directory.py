@@ -1,4 +1,4 @@
-"""file:// — a folder that the scheduler and the agents all see at the same path."""
+"""The file:// target: a folder that the scheduler and all agents see at the same path."""
 
 from __future__ import annotations
 
@@ -30,24 +30,24 @@ LISTING_SECONDS = 30.0
 
 
 class DirectoryTarget:
-    """A Target."""
+    """A Target that stores files in a local or shared folder."""
 
     def __init__(self, folder: Path, members_user: str = "") -> None:
-        """A folder that is made here is given to `members_user`, as far as that is possible."""
+        """Folders that this target creates are owned by `members_user`, if possible."""
         self._folder = folder
         self._members_user = members_user
-        self._top = folder
-        """The cluster's folder, also in a subfolder."""
-        self._listings: dict[Path, Future[dict[str, bool]]] = {}
-        """Those that timed out, by folder.  Shared with subfolders."""
+        self._root = folder
+        """The cluster's folder, even if this target is a subfolder."""
+        self._stalled_listings: dict[Path, Future[dict[str, bool]]] = {}
+        """The listings that timed out, by folder.  Subfolders share this dictionary."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        with _failures():
+        with _translate_os_errors():
             self._make_folder()
-            left = os.statvfs(self._folder)
-        room = left.f_bavail * left.f_frsize
-        if room < size:
-            raise TargetFailed(f"the target has {room} bytes free, but {size} are needed")
+            stats = os.statvfs(self._folder)
+        free_bytes = stats.f_bavail * stats.f_frsize
+        if free_bytes < size:
+            raise TargetFailed(f"the target has {free_bytes} bytes free, but {size} are needed")
         return UploadTarget(
             means=Means.FILE, parts=(str(self._folder / file),), part_bytes=ANY_SIZE
         )
@@ -62,31 +62,32 @@ class DirectoryTarget:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
-        """Also what an executor has only begun: it may have been killed."""
+        """Return the file names, including those of snapshots that are only partly written."""
         entries = self._entries().items()
         names = {name for name, is_folder in entries if not (is_folder or is_temporary(name))}
-        begun = {n[1:].removesuffix(".partial") for n in names if n.endswith(".db.partial")}
-        return tuple(sorted(names | begun))
+        unfinished = {n[1:].removesuffix(".partial") for n in names if n.endswith(".db.partial")}
+        return tuple(sorted(names | unfinished))
 
     def folders(self) -> tuple[str, ...]:
         return tuple(name for name, is_folder in self._entries().items() if is_folder)
 
     def _entries(self) -> dict[str, bool]:
-        """For each name, whether it is a folder."""
-        # The kernel waits for ever for a server (NFS) that is gone, and whoever asks it with it.
-        listing = self._listings.pop(self._folder, None)
+        """List the folder with a timeout, and return for each name whether it is a subfolder."""
+        # If an NFS server is gone, the system call blocks forever.  So scan on another thread, and
+        # wait for a stalled scan again instead of starting more threads.
+        listing = self._stalled_listings.pop(self._folder, None)
         if listing is None or listing.done():
             listing = on_a_thread(self._scan)
         try:
             return listing.result(LISTING_SECONDS)
         except TimeoutError:
-            self._listings[self._folder] = listing
+            self._stalled_listings[self._folder] = listing
             raise TargetFailed(
                 f"{self._folder} did not answer within {LISTING_SECONDS:g} s: check its file server"
             ) from None
 
     def _scan(self) -> dict[str, bool]:
-        with _failures():
+        with _translate_os_errors():
             try:
                 return {entry.name: entry.is_dir() for entry in os.scandir(self._folder)}
             except FileNotFoundError:
@@ -94,19 +95,19 @@ class DirectoryTarget:
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        with _failures(missing=NotThere):
+        with _translate_os_errors(missing=NotThere):
             stream = open(self._folder / file, "rb")  # noqa: SIM115
         with stream:
             yield self._blocks(stream.fileno())
 
     def _blocks(self, descriptor: int) -> Iterator[bytes]:
-        with _failures():
+        with _translate_os_errors():
             while block := os.read(descriptor, BLOCK_BYTES):
                 yield block
 
     def write(self, file: str, content: bytes) -> None:
         temporary = self._folder / temporary_name(file)
-        with _failures():
+        with _translate_os_errors():
             self._make_folder()
             try:
                 with temporary.open("xb") as stream:
@@ -117,36 +118,41 @@ class DirectoryTarget:
             except OSError:
                 temporary.unlink(missing_ok=True)
                 raise
-            _make_durable(self._folder)
+            _fsync_folder(self._folder)
 
     def delete(self, file: str) -> None:
-        with _failures():
-            for left in (*self._folder.glob(f".{file}.*"), self._folder / file):
-                left.unlink(missing_ok=True)
+        """Delete `file`, and any temporary or partial copies of it."""
+        with _translate_os_errors():
+            for path in (*self._folder.glob(f".{file}.*"), self._folder / file):
+                path.unlink(missing_ok=True)
 
     def below(self, folder: str) -> Target:
-        below = copy.copy(self)
-        below._folder = self._folder / subfolder(folder)
-        return below
+        child = copy.copy(self)
+        child._folder = self._folder / subfolder(folder)
+        return child
 
     def delete_folder(self, folder: str) -> None:
         path = self._folder / subfolder(folder)
-        with _failures():
+        with _translate_os_errors():
             while path.exists():
                 with contextlib.suppress(FileNotFoundError):  # another scheduler deletes it, too
                     shutil.rmtree(path)
 
     def _make_folder(self) -> None:
-        """For nobody but who writes there, unless it was there: a snapshot holds everything that is
-        in etcd.  Who may give folders away may write to those of others, too."""
-        missing = [one for one in (self._folder, *self._folder.parents) if not one.exists()]
+        """Create the folder and its parents if they are missing.
+
+        A new folder of the cluster is private to its owner, because a snapshot has all of etcd's
+        data.  Root makes the members' user the owner, and can still write there.
+        """
+        missing = [path for path in (self._folder, *self._folder.parents) if not path.exists()]
         for folder in reversed(missing):
-            folder.mkdir(mode=0o700 if folder.is_relative_to(self._top) else 0o755, exist_ok=True)
+            folder.mkdir(mode=0o700 if folder.is_relative_to(self._root) else 0o755, exist_ok=True)
             if self._members_user and os.geteuid() == 0:
-                with contextlib.suppress(OSError, LookupError):  # members say whom they run as
+                # If this fails, the member's upload reports which user lacks permission.
+                with contextlib.suppress(OSError, LookupError):
                     shutil.chown(folder, self._members_user)
-            if self._top in folder.parents:
-                _make_durable(folder.parent)
+            if self._root in folder.parents:
+                _fsync_folder(folder.parent)
 
 
 def nearest_existing(path: Path) -> Path:
@@ -154,25 +160,26 @@ def nearest_existing(path: Path) -> Path:
     return next(filter(os.path.lexists, (path, *path.absolute().parents)))
 
 
-def _make_durable(folder: Path) -> None:
+def _fsync_folder(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)
     except OSError as error:
-        if error.errno != errno.EINVAL:  # what SMB and others say to it, who do so by themselves
+        if error.errno != errno.EINVAL:  # SMB and others sync folders by themselves
             raise
     finally:
         os.close(descriptor)
 
 
 @contextlib.contextmanager
-def _failures(missing: type[TargetFailed] = TargetFailed) -> Iterator[None]:
+def _translate_os_errors(missing: type[TargetFailed] = TargetFailed) -> Iterator[None]:
+    """Turn an OSError into `missing`, Withheld or TargetFailed, depending on its cause."""
     try:
         yield
     except OSError as error:
-        what = os.strerror(error.errno).lower() if error.errno else type(error).__name__
-        where = f": {error.filename}" if error.filename else ""
+        reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
+        path_suffix = f": {error.filename}" if error.filename else ""
         if isinstance(error, FileNotFoundError):
-            raise missing(f"{what}{where}") from error
+            raise missing(f"{reason}{path_suffix}") from error
         withheld = isinstance(error, (PermissionError, IsADirectoryError))
-        raise (Withheld if withheld else TargetFailed)(f"{what}{where}") from error
+        raise (Withheld if withheld else TargetFailed)(f"{reason}{path_suffix}") from error

@@ -1,8 +1,8 @@
-"""http:// and https:// — any server that takes PUT, gives back by GET and removes by DELETE.
+"""The http:// and https:// target, for any server that supports PUT, GET and DELETE.
 
-HTTP cannot list a folder, so a small file, `index.json`, says which names there are.  A snapshot's
-name is put into it before the snapshot is sent.  It is written twice, as without it all backups
-would be lost to us.
+HTTP cannot list a folder, so the small file `index.json` lists the names.  A snapshot's name is
+added before the snapshot is sent.  The index has a second copy, because no backup can be found
+without it.
 
 A subfolder is a prefix of file names, `FOLDER.FILE`, so the server needs to create no folders.  It
 has its own index, `FOLDER.index.json`.  When two schedulers update that at once, one of them may
@@ -43,32 +43,35 @@ from etcdmesos.protocol.orders import Means, UploadTarget
 
 INDEX = "index.json"
 COPY = "index.json.copy"
-_GONE = (200, 202, 204, 404, 410)
-_REMEMBERED = 256
+_DELETED_STATUSES = (200, 202, 204, 404, 410)
+_MAX_RECENT_FILES = 256
 _FOLDERS = "folders"
 _FOLDERS_LOCK = threading.Lock()
 """After a backup, one thread creates a subfolder while another deletes the oldest."""
 
 
 class HttpTarget:
-    """A Target."""
+    """A Target that stores files on an HTTP server, and keeps its own index of them."""
 
     def __init__(self, base: str, *, authorization: str, upload_authorization: str) -> None:
-        """`base` is the folder's URL.  The two are Authorization headers, "" for none: of the
-        scheduler's own calls, and of what executors send."""
+        """`base` is the folder's URL.
+
+        The scheduler sends `authorization` as its Authorization header, and executors send
+        `upload_authorization`.  Either may be "" for no header.
+        """
         self._base = base
-        self._headers = _header(authorization)
-        self._upload_headers = _header(upload_authorization)
+        self._headers = _authorization_header(authorization)
+        self._upload_headers = _authorization_header(upload_authorization)
         self._prefix = ""
-        """Of the names in this subfolder."""
-        self._top = self
-        self._recent = deque[tuple[str, str]](maxlen=_REMEMBERED)
+        """The prefix of the file names in this subfolder."""
+        self._root = self
+        self._recent = deque[tuple[str, str]](maxlen=_MAX_RECENT_FILES)
         """Prefix and name of the files last written to subfolders.  Shared with subfolders."""
         self._index_lock = threading.RLock()
         """One thread adds a backup while another deletes one."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        self._index_with(file)
+        self._add_to_index(file)
         return UploadTarget(
             means=Means.PUT,
             parts=(self._url(file),),
@@ -77,14 +80,17 @@ class HttpTarget:
         )
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
-        """A PUT that was answered is finished."""
+        """Do nothing: the file is complete once the server has acknowledged the PUT."""
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
-        """It stays in the index, and is deleted once more with the old ones: an executor that can't
-        be reached may still send it."""
+        """Delete `file` but keep it in the index, so that it is deleted again with old backups.
+
+        An unreachable executor may still upload it.
+        """
         self.remove_unlisted(file)
 
     def files(self) -> tuple[str, ...]:
+        """Return the names in the index, or in its copy if the index is missing or damaged."""
         damaged = False
         for index in (INDEX, COPY):
             get = partial(call, "GET", self._url(index), "reading its index", headers=self._headers)
@@ -94,61 +100,64 @@ class HttpTarget:
                     return tuple(str(name) for name in json.loads(content)["files"])
                 damaged = True
         if damaged:
-            # Not the same as none: what it names must not be forgotten.
+            # Do not treat a damaged index as empty, or the next write would drop all its names.
             raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be parsed")
         return ()
 
     def folders(self) -> tuple[str, ...]:
-        """The result lacks the subfolders that earlier versions created."""
+        """Return the indexed subfolders, which exclude those that earlier versions created."""
         return self.below(_FOLDERS).files()
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
-        url, what = self._url(file), f"reading {file}"
+        url = self._url(file)
+        action = f"reading {file}"
 
-        def get(more: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
-            headers = {**self._headers, **more}
-            return answered("GET", url, what, limits, headers=headers, welcome=CONTENT)
+        def get(
+            extra_headers: Mapping[str, str], limits: Limits
+        ) -> AbstractContextManager[Response]:
+            headers = {**self._headers, **extra_headers}
+            return answered("GET", url, action, limits, headers=headers, ok_statuses=CONTENT)
 
-        return download(get, what, seconds)
+        return download(get, action, seconds)
 
     def write(self, file: str, content: bytes) -> None:
         self.put_unlisted(file, content)
         if self._prefix:
             self._recent.append((self._prefix, file))
-        self._index_with(file)
+        self._add_to_index(file)
 
     def delete(self, file: str) -> None:
         self.remove_unlisted(file)
-        self._forget(file)
+        self._forget_recent(file)
         with self._index_lock:
             names = self.files()
             if file in names:
                 self._write_index(tuple(name for name in names if name != file))
 
-    def below(self, folder: str) -> HttpTarget:
-        below = copy.copy(self)
-        below._prefix = f"{self._prefix}{subfolder(folder)}."
-        return below
+    def child(self, folder: str) -> HttpTarget:
+        child = copy.copy(self)
+        child._prefix = f"{self._prefix}{subfolder(folder)}."
+        return child
 
     def delete_folder(self, folder: str) -> None:
-        """The index goes last, so that another attempt finds what is left."""
-        below = self.below(folder)
-        delete_each(sorted({*below.files(), *below._written()}), below.remove_unlisted)
-        below._forget(*below._written())
+        """Delete a subfolder's files, and its index last, so that a retry finds the rest."""
+        child = self.below(folder)
+        delete_each(sorted({*child.files(), *child._recently_written()}), child.remove_unlisted)
+        child._forget_recent(*child._recently_written())
         for index in (COPY, INDEX):
-            below.remove_unlisted(index)
-        self._list_folder(folder, exists=False)
+            child.remove_unlisted(index)
+        self._update_folder_index(folder, exists=False)
 
-    def _list_folder(self, folder: str, *, exists: bool) -> None:
+    def _update_folder_index(self, folder: str, *, exists: bool) -> None:
         with _FOLDERS_LOCK:
             names = set(self.folders())
             if (folder in names) != exists:
                 self.below(_FOLDERS)._write_index(tuple(names ^ {folder}))
 
-    def _written(self) -> set[str]:
+    def _recently_written(self) -> set[str]:
         return {file for prefix, file in tuple(self._recent) if prefix == self._prefix}
 
-    def _forget(self, *files: str) -> None:
+    def _forget_recent(self, *files: str) -> None:
         with self._index_lock:
             for entry in tuple(self._recent):
                 if entry[0] == self._prefix and entry[1] in files:
@@ -160,17 +169,24 @@ class HttpTarget:
         return False
 
     def remove_unlisted(self, file: str) -> None:
-        url, what = self._url(file), f"deleting {file}"
-        retried(partial(call, "DELETE", url, what, headers=self._headers, welcome=_GONE))
+        """Delete `file` without updating the index."""
+        url = self._url(file)
+        action = f"deleting {file}"
+        retried(
+            partial(
+                call, "DELETE", url, action, headers=self._headers, ok_statuses=_DELETED_STATUSES
+            )
+        )
 
-    def _index_with(self, file: str) -> None:
+    def _add_to_index(self, file: str) -> None:
+        """Add `file` to the index, along with recent files that a concurrent update has dropped."""
         with self._index_lock:
             names = set(self.files())
             if self._prefix and not names:
-                self._top._list_folder(self._prefix.removesuffix("."), exists=True)
-            dropped = self._written() - names - {file}
+                self._root._update_folder_index(self._prefix.removesuffix("."), exists=True)
+            dropped = self._recently_written() - names - {file}
             deleted = {name for name in dropped if not self._exists(name)}
-            self._forget(*deleted)
+            self._forget_recent(*deleted)
             if missing := {file, *(dropped - deleted)} - names:
                 self._write_index((*names, *missing))
 
@@ -180,13 +196,15 @@ class HttpTarget:
             self.put_unlisted(index, content)
 
     def put_unlisted(self, file: str, content: bytes) -> None:
-        url, what = self._url(file), f"writing {file}"
-        put = partial(call, "PUT", url, what, headers=self._headers, body=content)
+        """Write `file` without updating the index."""
+        url = self._url(file)
+        action = f"writing {file}"
+        put = partial(call, "PUT", url, action, headers=self._headers, body=content)
         retried(put, writing(len(content)))
 
     def _url(self, file: str) -> str:
         return f"{self._base}/{quote(self._prefix + file)}"
 
 
-def _header(authorization: str) -> Mapping[str, str]:
+def _authorization_header(authorization: str) -> Mapping[str, str]:
     return {"Authorization": authorization} if authorization else {}

@@ -1,4 +1,4 @@
-"""Why a target rejected a request, and whether a retry may help.
+"""Explains why a target rejected a request, and whether a retry may help.
 
 Only the error's code and message are shown, because S3 repeats signatures in the rest.  The
 executor uses this module, so it imports only the standard library.
@@ -27,17 +27,17 @@ PASSING_CODES = frozenset(
         "TooManyRequestsException",
     }
 )
-"""Of S3, whatever the status: what botocore asks again after."""
+"""The S3 error codes that botocore retries, regardless of the HTTP status."""
 
 
 def said(body: bytes) -> str:
-    """What S3, or WebHDFS, says in the body of a refusal; "" when it is neither's."""
+    """Return `CODE: MESSAGE` from the body of an S3 or WebHDFS error, or "" for any other body."""
     return s3_error(body) or webhdfs_error(body)
 
 
 def s3_error(body: bytes) -> str:
-    """`SlowDown: Please reduce your request rate.`; "" when `body` is no error of S3's."""
-    # Not at the top: executors start quicker without it.
+    """Return an S3 error as in `SlowDown: Please reduce your request rate.`, or else ""."""
+    # Imported late, so that executors start faster.
     from xml.etree import ElementTree
 
     try:
@@ -46,30 +46,30 @@ def s3_error(body: bytes) -> str:
         return ""
     if root.tag.rpartition("}")[2] != "Error":
         return ""
-    return _line(*(root.findtext(f"{{*}}{part}") or "" for part in ("Code", "Message")))
+    return _format_error(*(root.findtext(f"{{*}}{part}") or "" for part in ("Code", "Message")))
 
 
 def webhdfs_error(body: bytes) -> str:
-    """`StandbyException: Operation category READ is not supported …`; "" when it is none."""
+    """Return a WebHDFS error as in `StandbyException: Operation category READ …`, or else ""."""
     try:
-        told = json.loads(body)["RemoteException"]
-        return _line(str(told["exception"]), str(told.get("message", "")))
+        remote_error = json.loads(body)["RemoteException"]
+        return _format_error(str(remote_error["exception"]), str(remote_error.get("message", "")))
     except (ValueError, KeyError, TypeError, AttributeError):
         return ""
 
 
 def code_of(line: str) -> str:
-    """The code alone."""
+    """Return the code from a `CODE: MESSAGE` line."""
     return line.partition(":")[0]
 
 
 def may_pass(status: int, line: str) -> bool:
-    """Whether the same request may be taken another time, as `said` has put the refusal."""
+    """Return whether a retry may succeed, judging by the status and the `error_message` line."""
     return status in PASSING_STATUSES or code_of(line) in PASSING_CODES
 
 
-def _line(code: str, message: str) -> str:
-    # A Java message may be followed by where it was thrown.
+def _format_error(code: str, message: str) -> str:
+    # A Java message may be followed by a stack trace.
     words = " ".join(message.partition("\n")[0].split())
     line = f"{code.strip()}: {words}" if words else code.strip()
     printable = "".join(char if char.isprintable() else "?" for char in line)
@@ -77,11 +77,11 @@ def _line(code: str, message: str) -> str:
 
 
 def what_to_set(status: int) -> str:
-    """For a server that refuses and says nothing more; "" where nothing is known to help."""
-    return _TO_SET.get(status, "")
+    """Return advice for an HTTP error that came without a message, or "" if there is none."""
+    return _ADVICE_BY_STATUS.get(status, "")
 
 
-_TO_SET = {
+_ADVICE_BY_STATUS = {
     401: "put valid credentials into -backup-credentials-file or -restore-credentials-file",
     409: "a WebDAV server does not create missing folders: create the cluster's folder first",
 }

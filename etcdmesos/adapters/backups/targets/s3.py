@@ -1,13 +1,13 @@
-"""s3:// — S3 and what speaks like it.
+"""The s3:// target, for S3 and compatible stores.
 
-Requests are signed by botocore, which also finds the credentials; its clients are not used, as they
-need 30 MB of descriptions on disk and 20 MB of memory for the few calls made here.  An executor
-gets pre-signed URLs: each lets it write one part of one object for a few minutes.
+botocore finds the credentials and signs the requests.  Its clients are not used, as they need 30 MB
+of descriptions on disk and 20 MB of memory for the few calls made here.  An executor gets
+pre-signed URLs: each lets it write one part of one object for a few minutes.
 
-What is large goes in parts: an upload that S3 keeps, and charges for, until it is completed or
-aborted.  Its id is in the parts' URLs, and in a small object beside (`….db.upload`), by which the
-next scheduler ends what a dead one has left.  Listing uploads would take a permission more, and
-MinIO lists them by the object's exact name alone.
+Large snapshots use a multipart upload, which S3 keeps and charges for until it is completed or
+aborted.  Its ID is in the parts' URLs, and in a small object (`….db.upload`), so that the next
+scheduler can abort the uploads of one that crashed.  Listing uploads would need another permission,
+and MinIO lists them only by the object's exact name.
 
 Subfolders of `CLUSTER/` are in `CLUSTER.logs/`, because earlier versions list every key that starts
 with `CLUSTER/`.
@@ -73,20 +73,20 @@ ROOM = 2
 """An upload accepts this many times the estimated size."""
 SMALLEST_PARTS = 64 * MEBIBYTE
 ONE_PART_BYTES = SMALLEST_PARTS // ROOM
-"""What is expected to be larger goes in parts."""
+"""A snapshot with a larger estimated size uses a multipart upload."""
 LARGEST_PART = 5 * 1024 * MEBIBYTE
 """S3's limit for one PUT."""
 MOST_PARTS = 100
-"""So that their URLs fit into one framework message (about 50 KB)."""
+"""The URLs of all parts must fit into one framework message (about 50 KB)."""
 COMPLETING = Limits(idle=600.0, total=900.0)
 """S3 puts the parts together before it answers, which may take minutes."""
 RENEW_EVERY = 60.0
-"""Seconds.  Credentials may be exchanged while a snapshot is on its way, or read back."""
+"""Seconds between two checks of the credentials, which may be rotated during a transfer."""
 
-_UPLOAD = ".upload"
-"""Ends the name of the object that holds the id of an upload in parts."""
+_UPLOAD_ID_SUFFIX = ".upload"
+"""The suffix of the object that holds the ID of a multipart upload."""
 _LISTING = "listing the bucket"
-_SUBFOLDERS = ".logs"
+_SUBFOLDERS_SUFFIX = ".logs"
 _DELETED_AT_ONCE = 1000
 """S3's limit."""
 _FEW_FOLDERS = 16
@@ -101,12 +101,12 @@ class _Route(NamedTuple):
 
 
 _corrected_routes: dict[tuple[_Route, str], _Route] = {}
-"""By configured route and bucket.  The process shares them, because it opens many targets."""
+"""The working route for each configured route and bucket, shared by all targets in the process."""
 
 
 @frozen(kw_only=True)
 class S3Account:
-    """Where a bucket is, and as who to speak."""
+    """The endpoint, region and credentials for a bucket."""
 
     endpoint: str
     """http(s)://host:port, without a bucket."""
@@ -116,50 +116,54 @@ class S3Account:
 
 
 def account(endpoint: str, region: str, key: str, secret: str) -> S3Account:
-    """Raises TargetFailed when there are no credentials, or the file that has them can't be read.
-    With no `key`, botocore looks where the AWS tools do: environment, ~/.aws, instance metadata."""
-    # Not at the top: 0.2 s and 10 MB, for those who use S3.
+    """Return an account, with defaults for the empty arguments.
+
+    Without a `key`, botocore looks where the AWS tools do: the environment, ~/.aws and instance
+    metadata.  Raises TargetFailed if there are no credentials, or their file cannot be read.
+    """
+    # Imported late: it takes 0.2 s and 10 MB, and only S3 needs it.
     from botocore.credentials import Credentials
 
-    found = Credentials(key, secret) if key else _found_credentials()
-    region = region or os.environ.get("AWS_REGION", "")  # which botocore does not look at
-    with _aws_tools():
+    credentials = Credentials(key, secret) if key else _find_credentials()
+    region = region or os.environ.get("AWS_REGION", "")  # botocore ignores this variable
+    with _translate_botocore_errors():
         region = region or new_session().get_config_variable("region") or "us-east-1"
-    endpoint = _as_signed(endpoint) or aws_endpoint(region)
-    return S3Account(endpoint=endpoint, region=region, credentials=found)
+    endpoint = _normalize_endpoint(endpoint) or aws_endpoint(region)
+    return S3Account(endpoint=endpoint, region=region, credentials=credentials)
 
 
-def _as_signed(endpoint: str) -> str:
-    """botocore signs the host in small letters and without the port that is HTTP's own; the server
-    compares that with what it is asked by."""
-    scheme, mark, rest = endpoint.rstrip("/").partition("://")
+def _normalize_endpoint(endpoint: str) -> str:
+    """Return `endpoint` with its host in lower case and without a default port.
+
+    botocore signs the host in this form, and the server checks that against the Host header.
+    """
+    scheme, separator, rest = endpoint.rstrip("/").partition("://")
     host, slash, path = rest.partition("/")
-    usual = {"http": ":80", "https": ":443"}.get(scheme, "")
-    return f"{scheme}{mark}{host.lower().removesuffix(usual)}{slash}{path}"
+    default_port = {"http": ":80", "https": ":443"}.get(scheme, "")
+    return f"{scheme}{separator}{host.lower().removesuffix(default_port)}{slash}{path}"
 
 
-def _found_credentials() -> Any:
-    """Those that botocore finds now: of a role, with a token that has just been made."""
-    with _aws_tools():
-        found = new_session().get_credentials()
-    if found is None:
+def _find_credentials() -> Any:
+    """Look up credentials as the AWS tools do.  A role gets a new token.  Raises TargetFailed."""
+    with _translate_botocore_errors():
+        credentials = new_session().get_credentials()
+    if credentials is None:
         raise TargetFailed(
             "no S3 credentials: set -backup-credentials-file, or configure them for the AWS tools"
         )
-    return found
+    return credentials
 
 
 @contextlib.contextmanager
-def _aws_tools() -> Iterator[None]:
-    """For what botocore finds as they do.  Raises TargetFailed without what it was told, which may
-    be a secret."""
+def _translate_botocore_errors() -> Iterator[None]:
+    """Turn botocore's errors into TargetFailed, without any text that may contain a secret."""
     from botocore.exceptions import BotoCoreError, ClientError, ConfigParseError
 
     _hide_botocore_debug_log()
     try:
         yield
     except ConfigParseError as error:
-        # Its text names the file, and nothing of what is in it.
+        # This message has only the file's name, and none of its content.
         raise TargetFailed(f"{error}: save it as UTF-8 without a byte-order mark") from None
     except (BotoCoreError, ClientError, OSError) as error:  # OSError: a missing token file
         raise TargetFailed(
@@ -176,7 +180,7 @@ def _hide_botocore_debug_log() -> None:
 
 
 class S3Target:
-    """A Target."""
+    """A Target that stores files under a key prefix in an S3 bucket."""
 
     def __init__(
         self, account: S3Account, bucket: str, folder: str, *, virtual_host: bool = False
@@ -188,23 +192,24 @@ class S3Target:
         self._configured_route = _Route(account.endpoint, account.region)
         self._folder = folder.strip("/")
         self._renew_at = time.monotonic() + RENEW_EVERY
-        self._top = self
+        self._root = self
         """The cluster's folder, which holds the credentials for its subfolders, too."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        self._top._renew_for(seconds)
+        """Return one pre-signed URL for a small snapshot, or start a multipart upload."""
+        self._root._renew_credentials(seconds)
         # This listing also finds the bucket's region.  An executor cannot sign its URLs again.
-        with _cleaning_up():
-            self._end_left_uploads(file)
+        with _ignore_cleanup_errors():
+            self._abort_stale_uploads(file)
         if size <= ONE_PART_BYTES:
-            url = self._presigned("PUT", file, {}, seconds)
+            url = self._presigned_url("PUT", file, {}, seconds)
             return UploadTarget(means=Means.PUT, parts=(url,), part_bytes=SMALLEST_PARTS)
         part_bytes = max(SMALLEST_PARTS, math.ceil(size * ROOM / MOST_PARTS))
         if part_bytes > LARGEST_PART:
             raise TargetFailed(f"{size} bytes do not fit into {MOST_PARTS} parts")
-        upload = self._begin(file)
+        upload_id = self._start_multipart_upload(file)
         parts = tuple(
-            self._presigned("PUT", file, {"partNumber": str(n), "uploadId": upload}, seconds)
+            self._presigned_url("PUT", file, {"partNumber": str(n), "uploadId": upload_id}, seconds)
             for n in range(1, math.ceil(size * ROOM / part_bytes) + 1)
         )
         return UploadTarget(means=Means.PUT, parts=parts, part_bytes=part_bytes)
@@ -213,19 +218,21 @@ class S3Target:
         upload_id = _upload_id(upload)
         if not upload_id:
             return
-        listed = "".join(
+        parts_xml = "".join(
             f"<Part><PartNumber>{n}</PartNumber><ETag>{escape(tag)}</ETag></Part>"
             for n, tag in enumerate(etags, 1)
         )
-        body = f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>".encode()
-        what, query = f"completing {file}", {"uploadId": upload_id}
+        body = f"<CompleteMultipartUpload>{parts_xml}</CompleteMultipartUpload>".encode()
+        action = f"completing {file}"
+        query = {"uploadId": upload_id}
         try:
-            self._call("POST", file, what, query, body, limits=COMPLETING)
+            self._call("POST", file, action, query, body, limits=COMPLETING)
         except TargetFailed:
-            if file not in self._names(file):  # only the answer may have been lost
+            # The upload may have been completed, and only the response lost.
+            if file not in self._list_names(file):
                 raise
-        with _cleaning_up():
-            self.delete(file + _UPLOAD)
+        with _ignore_cleanup_errors():
+            self.delete(file + _UPLOAD_ID_SUFFIX)
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
         if upload_id := _upload_id(upload):
@@ -233,24 +240,24 @@ class S3Target:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
-        if self is self._top:  # not for each subfolder: finding credentials is slow
-            self._renew_for(0.0)
-        return tuple(name for name in self._names() if not name.endswith(_UPLOAD))
+        if self is self._root:  # not for each subfolder: finding credentials is slow
+            self._renew_credentials(0.0)
+        return tuple(name for name in self._list_names() if not name.endswith(_UPLOAD_ID_SUFFIX))
 
     def folders(self) -> tuple[str, ...]:
         # A store that ignores the delimiter lists the files in them instead.
-        paths = self._listed(f"{self._folder}{_SUBFOLDERS}/", delimiter="/")
+        paths = self._list_prefix(f"{self._folder}{_SUBFOLDERS_SUFFIX}/", delimiter="/")
         return tuple(sorted({path.partition("/")[0] for path in paths if "/" in path}))
 
     def files_in_folders(self, folders: Sequence[str]) -> list[tuple[str, ...]]:
         """Return the files of each subfolder, without a request for each empty subfolder."""
-        root = f"{self._folder}{_SUBFOLDERS}/"
+        root = f"{self._folder}{_SUBFOLDERS_SUFFIX}/"
 
         def all_paths(prefix: str) -> list[str]:
-            return [prefix + rest for rest in self._listed(root + prefix)]
+            return [prefix + rest for rest in self._list_prefix(root + prefix)]
 
         def paths_if_few(prefix: str) -> list[str] | None:
-            keys, next_page = self._page({"prefix": root + prefix}, {"list-type": "2"})
+            keys, next_page = self._list_page({"prefix": root + prefix}, {"list-type": "2"})
             return None if next_page else [key.removeprefix(root) for key in keys]
 
         if len(folders) > _FEW_FOLDERS:
@@ -259,18 +266,22 @@ class S3Target:
                 return list_in_groups(folders, all_paths, paths_if_few)
         return read_each(folders, lambda folder: self.below(folder).files())
 
-    def _names(self, start: str = "") -> tuple[str, ...]:
-        return tuple(start + rest for rest in self._listed(self._key(start)))
+    def _list_names(self, start: str = "") -> tuple[str, ...]:
+        """Return the names of this folder's objects that begin with `start`."""
+        return tuple(start + rest for rest in self._list_prefix(self._key(start)))
 
-    def _listed(self, prefix: str, **options: str) -> tuple[str, ...]:
-        """What follows `prefix` in all keys and common prefixes that start with it."""
-        page = partial(self._page, {"prefix": prefix, **options})
+    def _list_prefix(self, prefix: str, **options: str) -> tuple[str, ...]:
+        """Return all keys and common prefixes that start with `prefix`, with `prefix` removed."""
+        page = partial(self._list_page, {"prefix": prefix, **options})
         return tuple(
             key.removeprefix(prefix) for key in all_pages(page, {"list-type": "2"}, _LISTING)
         )
 
-    def _page(self, scope: Query, position: Query) -> tuple[list[str], Query | None]:
-        page = _parsed(self._call("GET", None, _LISTING, {**position, **scope}), "ListBucketResult")
+    def _list_page(self, scope: Query, position: Query) -> tuple[list[str], Query | None]:
+        """Return the keys on one page of a listing, and the position of the next page or None."""
+        page = _parse_xml(
+            self._call("GET", None, _LISTING, {**position, **scope}), "ListBucketResult"
+        )
         nodes = page.findall("{*}Contents/{*}Key") + page.findall("{*}CommonPrefixes/{*}Prefix")
         keys = [node.text or "" for node in nodes]
         token = page.findtext("{*}NextContinuationToken")
@@ -285,24 +296,26 @@ class S3Target:
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        what = f"reading {file}"
+        action = f"reading {file}"
 
-        def get(more: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
-            return self._attempt("GET", file, what, {}, limits, headers=more, welcome=CONTENT)
+        def get(headers: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
+            return self._attempt(
+                "GET", file, action, {}, limits, headers=headers, ok_statuses=CONTENT
+            )
 
         with contextlib.ExitStack() as stack:
             try:
-                blocks = stack.enter_context(download(get, what, seconds))
+                blocks = stack.enter_context(download(get, action, seconds))
             except Withheld as error:
                 # S3 may answer 403 for a missing key if the user may list only some prefixes.
                 if self._is_missing(file):
-                    raise NotThere(f"{what}: there is no such file") from error
+                    raise NotThere(f"{action}: there is no such file") from error
                 raise
             yield blocks
 
     def _is_missing(self, file: str) -> bool:
         with contextlib.suppress(TargetFailed):
-            return file not in self._names(file)
+            return file not in self._list_names(file)
         return False
 
     def write(self, file: str, content: bytes) -> None:
@@ -313,73 +326,77 @@ class S3Target:
             self._call("DELETE", file, f"deleting {file}", {})
 
     def below(self, folder: str) -> S3Target:
-        below = copy.copy(self)
-        below._folder = f"{self._folder}{_SUBFOLDERS}/{subfolder(folder)}"
-        return below
+        child = copy.copy(self)
+        child._folder = f"{self._folder}{_SUBFOLDERS_SUFFIX}/{subfolder(folder)}"
+        return child
 
     def delete_folder(self, folder: str) -> None:
-        below = self.below(folder)
-        files = below._names()
+        child = self.below(folder)
+        files = child._list_names()
         for first in range(0, len(files), _DELETED_AT_ONCE):
-            some = files[first : first + _DELETED_AT_ONCE]
-            if not below._deleted_at_once(some):
-                delete_each(some, below.delete)
+            batch = files[first : first + _DELETED_AT_ONCE]
+            if not child._try_bulk_delete(batch):
+                delete_each(batch, child.delete)
 
-    def _deleted_at_once(self, files: Sequence[str]) -> bool:
-        """Whether one request deleted them all.  Not every store has that request."""
+    def _try_bulk_delete(self, files: Sequence[str]) -> bool:
+        """Delete `files` in one request, and return whether it worked.  Some stores lack that."""
         keys = "".join(f"<Object><Key>{escape(self._key(file))}</Key></Object>" for file in files)
         body = f"<Delete><Quiet>true</Quiet>{keys}</Delete>".encode()
         try:
-            answer = self._call("POST", None, "deleting files", {"delete": ""}, body)
-            return _parsed(answer, "DeleteResult").find("{*}Error") is None
+            response = self._call("POST", None, "deleting files", {"delete": ""}, body)
+            return _parse_xml(response, "DeleteResult").find("{*}Error") is None
         except TargetFailed:
             return False
 
-    # Uploads in parts
+    # Multipart uploads
 
-    def _begin(self, file: str) -> str:
-        """The id of a new upload, which is written down."""
-        what = f"starting the upload of {file}"
-        answer = self._call("POST", file, what, {"uploads": ""})
-        upload = _parsed(answer, "InitiateMultipartUploadResult").findtext("{*}UploadId")
-        if not upload:
-            raise TargetFailed(f"{what}: not a valid S3 response")
-        with _cleaning_up():
-            self.write(file + _UPLOAD, upload.encode())
-        return upload
+    def _start_multipart_upload(self, file: str) -> str:
+        """Start a multipart upload, save its ID in the bucket, and return the ID."""
+        action = f"starting the upload of {file}"
+        response = self._call("POST", file, action, {"uploads": ""})
+        upload_id = _parse_xml(response, "InitiateMultipartUploadResult").findtext("{*}UploadId")
+        if not upload_id:
+            raise TargetFailed(f"{action}: not a valid S3 response")
+        with _ignore_cleanup_errors():
+            self.write(file + _UPLOAD_ID_SUFFIX, upload_id.encode())
+        return upload_id
 
-    def _abort(self, file: str, upload: str) -> None:
-        what = f"aborting the upload of {file}"
+    def _abort(self, file: str, upload_id: str) -> None:
+        action = f"aborting the upload of {file}"
         with contextlib.suppress(NotThere):
-            self._call("DELETE", file, what, {"uploadId": upload})
-        self.delete(file + _UPLOAD)
+            self._call("DELETE", file, action, {"uploadId": upload_id})
+        self.delete(file + _UPLOAD_ID_SUFFIX)
 
-    def _end_left_uploads(self, file: str) -> None:
-        """Those that a scheduler of the same framework has begun, and died.
+    def _abort_stale_uploads(self, file: str) -> None:
+        """Abort the unfinished multipart uploads of the framework that `file` belongs to.
 
-        Newest first, up to the first failure: a bucket that forbids deletes keeps every id, and the
-        older uploads were ended before earlier backups.
+        Go from newest to oldest, and stop at the first failure: a bucket that forbids deletes keeps
+        every ID, and the older uploads were aborted before earlier backups.
         """
-        for name in sorted(self._names(), reverse=True):
-            left = name.removesuffix(_UPLOAD)
-            if left != name and origin_in(_stem(left)) == origin_in(_stem(file)):
+        for name in sorted(self._list_names(), reverse=True):
+            snapshot_file = name.removesuffix(_UPLOAD_ID_SUFFIX)
+            if snapshot_file != name and origin_in(_stem(snapshot_file)) == origin_in(_stem(file)):
                 with self.read(name, seconds=SHORT.total) as blocks:
-                    upload = b"".join(blocks).decode(errors="replace")
-                self._abort(left, upload)
+                    upload_id = b"".join(blocks).decode(errors="replace")
+                self._abort(snapshot_file, upload_id)
 
     # Requests
 
-    def _renew_for(self, seconds: float) -> None:
-        """Have credentials that last so long.  What is signed ends with a role's token, which
-        botocore renews in its last minutes alone; what stands in a file it never reads again."""
+    def _renew_credentials(self, seconds: float) -> None:
+        """Reload the credentials if they expire within `seconds`, or may have been changed.
+
+        A pre-signed URL expires with the role's token, which botocore renews only in its last
+        minutes.  botocore also never reads a credentials file again.
+        """
         self._renew_at = time.monotonic() + RENEW_EVERY
-        held = self._account.credentials
-        if hasattr(held, "refresh_needed"):
-            due = held.refresh_needed(math.ceil(seconds))
+        credentials = self._account.credentials
+        if hasattr(credentials, "refresh_needed"):
+            due = credentials.refresh_needed(math.ceil(seconds))
         else:
-            due = held.method != "explicit"  # which those of -backup-credentials-file are
+            # Explicit credentials come from -backup-credentials-file, not from botocore.
+            due = credentials.method != "explicit"
         if due:
-            self._account = evolve(self._account, credentials=_found_credentials())
+            self._account = evolve(self._account, credentials=_find_credentials())
 
     def _key(self, file: str) -> str:
         return f"{self._folder}/{file}" if self._folder else file
@@ -387,7 +404,7 @@ class S3Target:
     def _route(self) -> _Route:
         return _corrected_routes.get((self._configured_route, self._bucket), self._configured_route)
 
-    def _follow_region(self, used: _Route, what: str, response: Response, body: bytes) -> None:
+    def _follow_region(self, used: _Route, action: str, response: Response, body: bytes) -> None:
         """If an error response names another region, switch to it and raise TargetBusy to retry."""
         region = bucket_region(response.status, response.headers, body)
         is_redirect = response.status < 400
@@ -395,7 +412,7 @@ class S3Target:
             return
         route = _Route(endpoint_in(region, used.endpoint), region)
         message = (
-            f"{what}: the bucket is in the region {region}: set -backup-s3-region and "
+            f"{action}: the bucket is in the region {region}: set -backup-s3-region and "
             "-backup-s3-endpoint for it, or -restore-s3-region and -restore-s3-endpoint"
         )
         if route == used:
@@ -405,33 +422,36 @@ class S3Target:
         raise TargetBusy(message)
 
     def _url(self, endpoint: str, file: str | None, query: Mapping[str, str]) -> str:
-        """Of a file, or (None) of the bucket."""
-        written = urlencode(query, quote_via=quote, safe="")  # a space is %20 in what is signed
+        """Return the URL of `file`, or of the bucket if `file` is None."""
+        # Signatures need %20 for a space.
+        query_string = urlencode(query, quote_via=quote, safe="")
         url = f"{endpoint}/{quote(self._bucket)}"
         if self._virtual_host:
             url = endpoint.replace("://", f"://{self._bucket}.", 1) + "/"
         if file is not None:
             url = f"{url.removesuffix('/')}/{quote(self._key(file))}"
-        return url + (f"?{written}" if query else "")
+        return url + (f"?{query_string}" if query else "")
 
     def _call(
         self,
         method: str,
         file: str | None,
-        what: str,
+        action: str,
         query: Mapping[str, str],
         body: bytes = b"",
         limits: Limits = SHORT,
     ) -> bytes:
+        """Send a request with retries, and return the response's body.  Raises TargetFailed."""
+
         def attempt(left: Limits) -> bytes:
-            with self._attempt(method, file, what, query, left, body=body) as response:
-                answer = response.body(ANSWER_BYTES)
+            with self._attempt(method, file, action, query, left, body=body) as response:
+                content = response.body(ANSWER_BYTES)
             # S3 may send the status 200 before it knows the outcome.
-            if b"<Error" in answer and (said := s3_error(answer)):
-                raise (TargetBusy if may_pass(200, said) else TargetFailed)(
-                    f"{what}: refused ({said})"
+            if b"<Error" in content and (reason := s3_error(content)):
+                raise (TargetBusy if may_pass(200, reason) else TargetFailed)(
+                    f"{action}: refused ({reason})"
                 )
-            return answer
+            return content
 
         return retried(attempt, limits)
 
@@ -439,13 +459,13 @@ class S3Target:
         self,
         method: str,
         file: str | None,
-        what: str,
+        action: str,
         query: Query,
         limits: Limits,
         *,
         body: bytes = b"",
         headers: Mapping[str, str] | None = None,
-        welcome: Collection[int] = (200, 201, 204),
+        ok_statuses: Collection[int] = (200, 201, 204),
     ) -> AbstractContextManager[Response]:
         """Sign a request for the bucket's region, and send it once."""
         route = self._route()
@@ -453,15 +473,15 @@ class S3Target:
         return answered(
             method,
             url,
-            what,
+            action,
             limits,
-            headers={**self._signed(route.region, method, url, body), **(headers or {})},
+            headers={**self._signed_headers(route.region, method, url, body), **(headers or {})},
             body=body,
-            welcome=welcome,
-            on_refusal=partial(self._follow_region, route, what),
+            ok_statuses=ok_statuses,
+            on_refusal=partial(self._follow_region, route, action),
         )
 
-    def _signed(self, region: str, method: str, url: str, body: bytes) -> Mapping[str, str]:
+    def _signed_headers(self, region: str, method: str, url: str, body: bytes) -> Mapping[str, str]:
         from botocore.auth import S3SigV4Auth
         from botocore.awsrequest import AWSRequest
 
@@ -469,39 +489,44 @@ class S3Target:
         if body:
             digest = hashlib.md5(body, usedforsecurity=False).digest()
             request.headers["Content-MD5"] = base64.b64encode(digest).decode()
-        S3SigV4Auth(self._top._frozen(), "s3", region).add_auth(request)
+        S3SigV4Auth(self._root._current_credentials(), "s3", region).add_auth(request)
         return dict(request.headers.items())
 
-    def _presigned(self, method: str, file: str, query: Mapping[str, str], seconds: float) -> str:
+    def _presigned_url(
+        self, method: str, file: str, query: Mapping[str, str], seconds: float
+    ) -> str:
         from botocore.auth import S3SigV4QueryAuth
         from botocore.awsrequest import AWSRequest
 
         endpoint, region = self._route()
         request = AWSRequest(method, self._url(endpoint, file, query))
-        keys = self._top._frozen()
+        keys = self._root._current_credentials()
         S3SigV4QueryAuth(keys, "s3", region, expires=math.ceil(seconds)).add_auth(request)
         return str(request.url)
 
-    def _frozen(self) -> Any:
+    def _current_credentials(self) -> Any:
         if time.monotonic() >= self._renew_at:
-            self._renew_for(0.0)
-        with _aws_tools():
+            self._renew_credentials(0.0)
+        with _translate_botocore_errors():
             return self._account.credentials.get_frozen_credentials()
 
 
-def _parsed(body: bytes, kind: str) -> ElementTree.Element:
-    """The element of that name.  A page to log in at may be XML, too, and is no empty bucket."""
+def _parse_xml(body: bytes, root_tag: str) -> ElementTree.Element:
+    """Return the XML root of `body`.  Raises TargetFailed unless its tag is `root_tag`.
+
+    A login page may be valid XML too, and must not pass for an empty bucket.
+    """
     try:
         root = ElementTree.fromstring(body)  # noqa: S314 - from the server that has our backups
     except ElementTree.ParseError as error:
         raise TargetFailed("not a valid S3 response") from error
-    if root.tag.rpartition("}")[2] != kind:
+    if root.tag.rpartition("}")[2] != root_tag:
         raise TargetFailed(f"not a valid S3 response: got <{printable(root.tag)[:40]}>")
     return root
 
 
 def _upload_id(upload: UploadTarget) -> str:
-    """The id of the upload that its parts belong to; "" for one that is none in parts."""
+    """Return the ID of a multipart upload, or "" for a single PUT."""
     return parse_qs(urlsplit(upload.parts[0]).query).get("uploadId", [""])[0]
 
 
@@ -510,8 +535,8 @@ def _stem(file: str) -> str:
 
 
 @contextlib.contextmanager
-def _cleaning_up() -> Iterator[None]:
-    """For requests that only serve to remove unfinished uploads.  They never fail a backup."""
+def _ignore_cleanup_errors() -> Iterator[None]:
+    """Log and suppress TargetFailed: cleaning up unfinished uploads must never fail a backup."""
     try:
         yield
     except TargetFailed as error:

@@ -17,7 +17,7 @@ _DOMAINS = {
     "eu-isoe-": "cloud.adc-e.uk",
     "us-isof-": "csp.hci.ic.gov",
 }
-"""By the prefix of the region, as in botocore's partitions.  Other regions use amazonaws.com."""
+"""The domain for each region prefix, as in botocore.  Other regions use amazonaws.com."""
 _GLOBAL_ENDPOINT = "https://s3.amazonaws.com"
 _WRONG_REGION_STATUSES = (301, 302, 307, 400)
 """S3 redirects a request to the wrong endpoint, and rejects a signature for the wrong region."""

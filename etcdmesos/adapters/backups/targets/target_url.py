@@ -1,4 +1,4 @@
-"""From -backup-url and the file of credentials to a target.  Opens no connection."""
+"""Builds a target from -backup-url and the credentials file, without connecting to it."""
 
 from __future__ import annotations
 
@@ -22,40 +22,43 @@ SCHEMES = ("s3", "hdfs", "http", "https", "file")
 VIRTUAL = "virtual"
 """The addressing style that puts an S3 bucket into the host name."""
 NAMENODE_PORT = 9870
-"""Of WebHDFS on a NameNode since Hadoop 3; 50070 before."""
+"""The default WebHDFS port of a NameNode since Hadoop 3.  It was 50070 before."""
 IN_PATHS = "/:@!$&'()*+,;="
-"""What may stand in the path of an address as it is."""
+"""The characters that need no escaping in a URL's path."""
 
 
 @frozen(kw_only=True)
 class TargetUrl:
-    """A target, without secrets."""
+    """The parsed URL of a target.  It contains no secrets."""
 
     scheme: str
     host: str
     """The bucket for S3, host or host:port for HTTP, host:port of one or more NameNodes, comma
     separated, for HDFS, "" for files."""
     path: str
-    """Without a slash at its end; for files absolute, otherwise "" or with one at its beginning."""
+    """The path, with a leading slash and no trailing one.  It may be "", except for file://."""
     user: str = ""
-    """HDFS: who the files belong to."""
+    """The owner of the files, for HDFS only."""
 
     def __str__(self) -> str:
-        """People read it, and `parse` does: nothing is escaped but what would mean something."""
+        """Return the URL in readable form, escaping only what `parse` would misread."""
         user = f"{self.user}@" if self.user else ""
         path = self.path.replace("%", "%25").replace("?", "%3F").replace("#", "%23")
         return f"{self.scheme}://{user}{self.host}{path}"
 
     def same_place(self, other: TargetUrl) -> bool:
-        """Whether who may get in here may be asked to there: the same servers answer.  S3 is never
-        shown a secret, only what was signed with it."""
+        """Return whether this URL's credentials may be used for `other` too.
+
+        The two must have the same scheme and a common host.  For S3 the scheme is enough, because
+        requests carry only a signature, and never the secret.
+        """
         hosts = {*self.host.split(",")} & {*other.host.split(",")}
         return self.scheme == other.scheme and (self.scheme == "s3" or bool(hosts))
 
     @classmethod
     def parse(cls, text: str) -> TargetUrl:
-        """Raises BadUsage; the message never repeats a password."""
-        text, others = _first_namenode(text)
+        """Parse a target's URL.  Raises BadUsage, whose message never repeats a password."""
+        text, other_namenodes = _split_namenodes(text)
         try:
             parts = urlsplit(text)
             port = parts.port
@@ -86,28 +89,28 @@ class TargetUrl:
         if parts.scheme == "s3":
             host = parts.netloc  # outside of AWS, buckets may have capital letters
         if parts.scheme == "hdfs":
-            host = ",".join([f"{name}:{port or NAMENODE_PORT}", *others])
+            host = ",".join([f"{name}:{port or NAMENODE_PORT}", *other_namenodes])
         return cls(scheme=parts.scheme, host=host, path=path, user=unquote(parts.username or ""))
 
 
-def _first_namenode(text: str) -> tuple[str, list[str]]:
-    """An hdfs:// URL with its first NameNode alone, and host:port of the others.
+def _split_namenodes(text: str) -> tuple[str, list[str]]:
+    """Return an hdfs:// URL with only its first NameNode, and host:port of the others.
 
-    Raises BadUsage.
+    Any other URL is returned unchanged.  Raises BadUsage.
     """
-    scheme, mark, rest = text.partition("://")
+    scheme, separator, rest = text.partition("://")
     authority, slash, path = rest.partition("/")
     first, *others = authority.split(",")
     if scheme != "hdfs" or not others:
         return text, []
-    return f"{scheme}{mark}{first}{slash}{path}", [
-        TargetUrl.parse(f"hdfs://{one.strip()}").host for one in others
+    return f"{scheme}{separator}{first}{slash}{path}", [
+        TargetUrl.parse(f"hdfs://{namenode.strip()}").host for namenode in others
     ]
 
 
 @frozen(kw_only=True)
 class Access:
-    """Where backups go, and what is needed to get there."""
+    """The URL of a target, with the credentials and settings for using it."""
 
     url: TargetUrl
     secrets: tuple[str, ...] = field(default=(), repr=False)
@@ -115,53 +118,58 @@ class Access:
     the scheduler's own requests, and in a second line, if there is one, that of the executors'.
     HDFS: a delegation token."""
     members_user: str = ""
-    """As whom executors write, where that is a folder."""
+    """The Unix user that executors write as, for a file:// target."""
     s3_endpoint: str = ""
     s3_region: str = ""
     s3_addressing: str = ""
     reread: Callable[[], tuple[str, ...]] | None = field(default=None, repr=False, eq=False)
-    """Gives those lines anew: tokens expire, and keys are changed.  May raise BadUsage."""
+    """Reads `secrets` again, because tokens expire and keys are rotated.  May raise BadUsage."""
 
     def __attrs_post_init__(self) -> None:
-        most = {"s3": 1, "hdfs": 1, "http": 2, "https": 2}.get(self.url.scheme, 0)
-        if len(self.secrets) > most:
-            if not most:
+        max_lines = {"s3": 1, "hdfs": 1, "http": 2, "https": 2}.get(self.url.scheme, 0)
+        if len(self.secrets) > max_lines:
+            if not max_lines:
                 raise BadUsage(f"is not needed for {self.url.scheme}://")
-            lines = "one line" if most == 1 else "two lines"
+            lines = "one line" if max_lines == 1 else "two lines"
             raise BadUsage(f"must have at most {lines} for {self.url.scheme}://")
         if self.url.scheme == "s3" and self.secrets and not all(self.key_and_secret()):
             raise BadUsage("must contain KEY:SECRET for s3://")
 
     def key_and_secret(self) -> tuple[str, str]:
-        """S3's two, "" where there are none."""
+        """Return the S3 access key and secret, or two empty strings if there are none."""
         key, _, secret = self.secrets[0].rpartition(":") if self.secrets else ("", "", "")
         return key, secret
 
 
 def opener(access: Access, cluster: str) -> Callable[[], Target]:
-    """How to get at the folder of that cluster: a function that opens it, which may take time (S3's
-    signing is loaded, credentials looked for) and raise TargetFailed."""
+    """Return a function that opens the cluster's folder at the target.
+
+    That function may raise TargetFailed.  For S3 it may be slow, because it loads botocore and
+    looks for credentials.
+    """
     if access.reread is None:
-        return lambda: _opened(access, cluster)
+        return lambda: _open_target(access, cluster)
     return lambda: cast(Target, _Reopened(access, cluster))
 
 
 class _Reopened:
-    """A Target that is opened again whenever its credentials are other ones."""
+    """A Target that is opened again whenever its credentials change."""
 
     def __init__(self, access: Access, cluster: str) -> None:
-        self._access, self._cluster = _present(access), cluster
-        self._target = _opened(self._access, cluster)
+        self._access = _with_current_secrets(access)
+        self._cluster = cluster
+        self._target = _open_target(self._access, cluster)
         self._lock = threading.Lock()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.present(), name)
 
     def present(self) -> Target:
+        """Read the credentials file, and return a target that uses its credentials."""
         with self._lock:
-            access = _present(self._access)
+            access = _with_current_secrets(self._access)
             if access != self._access:
-                self._access, self._target = access, _opened(access, self._cluster)
+                self._access, self._target = access, _open_target(access, self._cluster)
             return self._target
 
     def below(self, folder: str) -> Target:
@@ -169,17 +177,18 @@ class _Reopened:
 
 
 class _ReopenedBelow:
-    """A subfolder that always has the present credentials of its parent."""
+    """A subfolder that always uses the current credentials of its parent."""
 
     def __init__(self, parent: _Reopened, folder: str) -> None:
-        self._parent, self._folder = parent, folder
+        self._parent = parent
+        self._folder = folder
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._parent.present().below(self._folder), name)
 
 
-def _present(access: Access) -> Access:
-    """As the file says it now.  While that makes no sense, what it said before counts."""
+def _with_current_secrets(access: Access) -> Access:
+    """Return `access` with the credentials file read again, or unchanged if that is invalid."""
     assert access.reread is not None
     try:
         return evolve(access, secrets=access.reread())
@@ -187,18 +196,18 @@ def _present(access: Access) -> Access:
         return access
 
 
-def _opened(access: Access, cluster: str) -> Target:
+def _open_target(access: Access, cluster: str) -> Target:
     url = access.url
     folder = f"{url.path}/{cluster}"
     if url.scheme == "s3":
-        found = account(access.s3_endpoint, access.s3_region, *access.key_and_secret())
-        return S3Target(found, url.host, folder, virtual_host=access.s3_addressing == VIRTUAL)
+        s3_account = account(access.s3_endpoint, access.s3_region, *access.key_and_secret())
+        return S3Target(s3_account, url.host, folder, virtual_host=access.s3_addressing == VIRTUAL)
     if url.scheme == "hdfs":
         token = access.secrets[0] if access.secrets else ""
         return WebHdfsTarget(url.host, folder, user=url.user, delegation=token)
     if url.scheme == "file":
         return DirectoryTarget(Path(folder), access.members_user)
-    own = access.secrets[0] if access.secrets else ""
-    theirs = access.secrets[-1] if access.secrets else ""
+    scheduler_auth = access.secrets[0] if access.secrets else ""
+    executor_auth = access.secrets[-1] if access.secrets else ""
     base = f"{url.scheme}://{url.host}{quote(folder, safe=IN_PATHS)}"
-    return HttpTarget(base, authorization=own, upload_authorization=theirs)
+    return HttpTarget(base, authorization=scheduler_auth, upload_authorization=executor_auth)

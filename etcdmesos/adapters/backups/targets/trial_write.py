@@ -27,7 +27,8 @@ def try_writing(access: Access, cluster: str) -> None:
     write, delete = target.write, target.delete
     if isinstance(target, HttpTarget):  # an update of its index could undo one by the scheduler
         write, delete = target.put_unlisted, target.remove_unlisted
-    name, content = temporary_name("etcd-mesos-check"), os.urandom(1024)
+    name = temporary_name("etcd-mesos-check")
+    content = os.urandom(1024)
     write(name, content)
     try:
         with target.read(name, seconds=SHORT.total) as blocks:

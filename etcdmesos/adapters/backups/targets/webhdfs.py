@@ -1,11 +1,11 @@
-"""hdfs:// — HDFS over WebHDFS, as NameNodes speak it, and HttpFS.
+"""The hdfs:// target, which uses the WebHDFS API of NameNodes or of HttpFS.
 
-A file is created in two steps: the NameNode says at which DataNode, and the bytes go there.  So
-an executor gets the DataNode's address alone, and needs no account; no Python client of WebHDFS
-tells it.  HttpFS stands in for both.
+A file is created in two steps: the NameNode redirects to a DataNode, which receives the bytes.  An
+executor therefore gets only the DataNode's URL, and needs no account.  No Python client for WebHDFS
+exposes that URL.  HttpFS acts as both NameNode and DataNode.
 
-Of several NameNodes one is active; the others send us on.  Authentication is the simple one (a
-user's name) or a delegation token; there is no Kerberos in here.
+If there are several NameNodes, they are tried in turn until the active one responds.
+Authentication is simple (a user name) or by delegation token.  Kerberos is not supported.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ from etcdmesos.protocol.orders import Means, UploadTarget, server_of
 log = get_logger(__name__)
 
 NOT_ACTIVE = ("StandbyException", "RetriableException")
-"""What a NameNode says that is not the active one, or not yet."""
+"""The exceptions of a NameNode that is a standby, or is still becoming active."""
 LISTING = Limits(idle=SHORT.idle, total=300.0)
 """A folder may have any number of files."""
 RENEW_EVERY = 3600.0
-"""Seconds.  Once renewed, a delegation token is good for a day (Hadoop's default)."""
+"""The interval between renewals.  By default, each extends a delegation token by a day."""
 
 # WebHDFS ignores the umask.  The cluster's folder keeps other users out.  Its contents are readable
 # by the group, because those bits also limit every ACL: without them, a site could not share them.
@@ -66,7 +66,7 @@ _CLUSTER_FOLDER_MODE = "700"
 _SUBFOLDER_MODE = "750"
 _FILE_MODE = "640"
 
-_STORED = (200, 201, 204)
+_STORED_STATUSES = (200, 201, 204)
 _LISTING = "listing the folder"
 
 Entry = tuple[str, bool]
@@ -74,15 +74,15 @@ Entry = tuple[str, bool]
 
 
 class NotActive(TargetBusy):
-    """Another NameNode has to be asked."""
+    """This NameNode is not the active one, so try another."""
 
 
 class NoNameNode(TargetFailed):
-    """None of them can be reached."""
+    """No NameNode is reachable."""
 
 
 class WebHdfsTarget:
-    """A Target."""
+    """A Target that stores files in a folder of HDFS."""
 
     def __init__(self, namenode: str, folder: str, *, user: str, delegation: str) -> None:
         """`namenode` is host:port of its HTTP interface, or of several, comma separated; `user` or
@@ -91,33 +91,34 @@ class WebHdfsTarget:
         self._datanodes = datanodes_of(namenode)
         self._folder = quote(folder)
         self._creates_folders = True
-        self._user, self._delegation = user, delegation
+        self._user = user
+        self._delegation = delegation
         self._auth_query = {"delegation": delegation} if delegation else {"user.name": user}
         if not (user or delegation):
             self._auth_query = {}
         self._renew_at = time.monotonic() if delegation else float("inf")
         self._has_pages = True
         """Whether the server can list in pages, as Hadoop does since 2.8."""
-        self._top = self
+        self._root = self
         """The cluster's folder, which renews the token and knows the active NameNode for its
         subfolders, too."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        what = f"creating {file}"
+        action = f"creating {file}"
 
         def attempt(limits: Limits) -> str:
-            location = self._location(file, what, limits)
+            location = self._upload_url(file, action, limits)
             # The executor cannot ask for another DataNode, so check that this one responds.  A test
             # write would be unsafe: a stalled DataNode could run it later, and empty the snapshot.
             probe = location.replace("op=CREATE", "op=OPEN")
-            with self._ask_datanode("GET", probe, what, limits, range(200, 500)):
+            with self._ask_datanode("GET", probe, action, limits, range(200, 500)):
                 return location
 
         location = retried(attempt)
         return UploadTarget(means=Means.PUT, parts=(location,), part_bytes=ANY_SIZE)
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
-        """What the DataNode has answered is written."""
+        """Do nothing: the file is complete once the DataNode has acknowledged it."""
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
         # The DataNode may be unreachable only from the agents, or fail only when it gets data.
@@ -132,50 +133,56 @@ class WebHdfsTarget:
         return tuple(name for name, is_folder in self._entries() if is_folder)
 
     def _entries(self) -> tuple[Entry, ...]:
-        if self._top._has_pages:
+        """List this folder, in pages if the server supports that."""
+        if self._root._has_pages:
             try:
-                return all_pages(self._page, {"op": "LISTSTATUS_BATCH"}, _LISTING)
+                return all_pages(self._list_page, {"op": "LISTSTATUS_BATCH"}, _LISTING)
             except (TargetBusy, NoNameNode):
                 raise
             except TargetFailed:
                 pass  # servers and gateways reject an unknown operation in different ways
-        entries = retried(self._whole_list, LISTING)
+        entries = retried(self._list_unpaged, LISTING)
         if entries:
-            self._top._has_pages = False
+            self._root._has_pages = False
         return entries
 
-    def _page(self, query: Query) -> tuple[list[Entry], Query | None]:
+    def _list_page(self, query: Query) -> tuple[list[Entry], Query | None]:
+        """Return the entries on one page of a listing, and the query for the next page or None."""
         body = retried(partial(self._call, "GET", "", _LISTING, query))
-        with _parsing(_LISTING):
+        with _translate_parse_errors(_LISTING):
             page = json.loads(body)["DirectoryListing"]
             entries = list(map(_entry, page["partialListing"]["FileStatuses"]["FileStatus"]))
             more = page["remainingEntries"]
             return entries, {**query, "startAfter": entries[-1][0]} if more else None
 
-    def _whole_list(self, limits: Limits) -> tuple[Entry, ...]:
-        entries, opened = list[Entry](), set[object]()
-        statuses = "FileStatuses", "FileStatus"
+    def _list_unpaged(self, limits: Limits) -> tuple[Entry, ...]:
+        """List this folder with a single LISTSTATUS request."""
+        entries = list[Entry]()
+        seen_paths = set[object]()
+        statuses_path = "FileStatuses", "FileStatus"
 
-        def take(path: tuple[str | int, ...], piece: Any) -> None:
-            if path[:2] == statuses:
+        def collect_entry(path: tuple[str | int, ...], piece: Any) -> None:
+            if path[:2] == statuses_path:
                 entries.append(_entry(piece))
 
-        with self._asked("GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS") as answer:
-            if answer.status == 404:
-                return _none_if_new(answer)
-            # As it comes: HDFS is used to folders of many thousands.
-            pieces = JsonStreamParser(
-                opened=lambda path, _: opened.add(path),
-                piece=take,
+        with self._ask_namenode(
+            "GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS"
+        ) as response:
+            if response.status == 404:
+                return _empty_if_folder_missing(response)
+            # Parse while reading, because a folder may have many thousands of files.
+            parser = JsonStreamParser(
+                opened=lambda path, _: seen_paths.add(path),
+                piece=collect_entry,
                 depths={"FileStatuses": 3},
                 depth=1,
             )
-            with _parsing(_LISTING):
-                for block in answer.blocks():
-                    pieces.feed(block)
-                pieces.finish()
-                if statuses not in opened:
-                    raise KeyError(statuses)
+            with _translate_parse_errors(_LISTING):
+                for block in response.blocks():
+                    parser.feed(block)
+                parser.finish()
+                if statuses_path not in seen_paths:
+                    raise KeyError(statuses_path)
         return tuple(entries)
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
@@ -184,39 +191,46 @@ class WebHdfsTarget:
     @contextlib.contextmanager
     def _open(self, file: str, _range: Mapping[str, str], limits: Limits) -> Iterator[Response]:
         """Make one attempt to read `file` from its beginning."""
-        what = f"reading {file}"
-        answers: list[Response] = []
+        action = f"reading {file}"
+        responses: list[Response] = []
         with contextlib.ExitStack() as stack:
 
             def locate(exclusions: Query) -> str:
-                asked = self._asked("GET", file, what, (200, 307), limits, op="OPEN", **exclusions)
-                answers.append(answer := stack.enter_context(asked))
-                return _location_in(answer, what) if answer.status == 307 else ""
+                request = self._ask_namenode(
+                    "GET", file, action, (200, 307), limits, op="OPEN", **exclusions
+                )
+                responses.append(response := stack.enter_context(request))
+                return _redirect_url(response, action) if response.status == 307 else ""
 
             location = self._datanodes.choose(locate)
             if not location:  # HttpFS sends the content itself
-                yield answers[-1]
+                yield responses[-1]
                 return
-        with self._ask_datanode("GET", location, what, limits, CONTENT) as answer:
-            yield answer
+        with self._ask_datanode("GET", location, action, limits, CONTENT) as response:
+            yield response
 
     def write(self, file: str, content: bytes) -> None:
-        """All steps are retried together: a rename whose answer was lost cannot be repeated."""
-        what = f"writing {file}"
+        """Write `content` to a temporary file, and rename that to `file`.
+
+        All steps are retried together: a rename whose response was lost cannot be repeated.
+        """
+        action = f"writing {file}"
         unfinished: list[str] = []
 
         def attempt(limits: Limits) -> None:
             # HDFS lists a file from its first byte on.  Each attempt needs its own name, because a
             # stalled DataNode may still write to the previous one.
             temporary = temporary_name(file)
-            location = self._location(temporary, what, SHORT)
+            location = self._upload_url(temporary, action, SHORT)
             unfinished.append(temporary)
-            with self._ask_datanode("PUT", location, what, limits, _STORED, content) as answer:
-                answer.body(ANSWER_BYTES)
-            if not self._renamed(temporary, file, what):
+            with self._ask_datanode(
+                "PUT", location, action, limits, _STORED_STATUSES, content
+            ) as response:
+                response.body(ANSWER_BYTES)
+            if not self._try_rename(temporary, file, action):
                 self.delete(file)  # HttpFS does not overwrite
-                if not self._renamed(temporary, file, what):
-                    raise TargetBusy(f"{what}: the NameNode did not rename {temporary}")
+                if not self._try_rename(temporary, file, action):
+                    raise TargetBusy(f"{action}: the NameNode did not rename {temporary}")
             unfinished.remove(temporary)
 
         try:
@@ -226,11 +240,11 @@ class WebHdfsTarget:
                 for temporary in unfinished:
                     self.delete(temporary)
 
-    def _renamed(self, old: str, new: str, what: str) -> bool:
+    def _try_rename(self, old: str, new: str, action: str) -> bool:
         destination = f"{unquote(self._folder)}/{new}"
         query = {"op": "RENAME", "destination": destination, "renameoptions": "OVERWRITE"}
-        body = self._call("PUT", old, what, query, SHORT)
-        with _parsing(what):
+        body = self._call("PUT", old, action, query, SHORT)
+        with _translate_parse_errors(action):
             return not body or json.loads(body)["boolean"] is True  # a NameNode sends no body
 
     def delete(self, file: str) -> None:
@@ -250,102 +264,117 @@ class WebHdfsTarget:
         return target
 
     def _exists(self, limits: Limits) -> bool:
-        with self._asked("GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS") as answer:
-            return answer.status == 200
+        with self._ask_namenode(
+            "GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS"
+        ) as response:
+            return response.status == 200
 
     def delete_folder(self, folder: str) -> None:
         query = {"op": "DELETE", "recursive": "true"}
         retried(partial(self._call, "DELETE", subfolder(folder), f"deleting {folder}", query))
 
-    def _call(self, method: str, file: str, what: str, query: Query, limits: Limits) -> bytes:
-        """One attempt at an operation that has a small response."""
-        with self._asked(method, file, what, (200,), limits, **query) as answer:
-            body = answer.body(ANSWER_BYTES)
-        if b"RemoteException" in body and (reason := _unless_standby(body)):
-            raise TargetFailed(f"{what}: refused ({reason})")
+    def _call(self, method: str, file: str, action: str, query: Query, limits: Limits) -> bytes:
+        """Make one attempt at an operation with a small response, and return the body."""
+        with self._ask_namenode(method, file, action, (200,), limits, **query) as response:
+            body = response.body(ANSWER_BYTES)
+        if b"RemoteException" in body and (reason := _explain_error(body)):
+            raise TargetFailed(f"{action}: refused ({reason})")
         return body
 
-    def _location(self, file: str, what: str, limits: Limits) -> str:
+    def _upload_url(self, file: str, action: str, limits: Limits) -> str:
         """Return the URL to which a new file is sent, after creating its folders."""
 
         def locate(exclusions: Query) -> str:
             query = {"op": "CREATE", "overwrite": "true", "permission": _FILE_MODE, **exclusions}
-            with self._asked("PUT", file, what, (307,), limits, **query) as answer:
-                return _location_in(answer, what)
+            with self._ask_namenode("PUT", file, action, (307,), limits, **query) as response:
+                return _redirect_url(response, action)
 
         if self._creates_folders:
-            self._create_folder(what, limits)
+            self._create_folder(action, limits)
         return self._datanodes.choose(locate)
 
-    def _create_folder(self, what: str, limits: Limits) -> None:
+    def _create_folder(self, action: str, limits: Limits) -> None:
         """Create this folder unless it exists.  CREATE would give it the mode of its parent."""
         mode = _CLUSTER_FOLDER_MODE
-        if self is not self._top:
-            self._top._create_folder(what, limits)
+        if self is not self._root:
+            self._root._create_folder(action, limits)
             mode = _SUBFOLDER_MODE
-        self._call("PUT", "", what, {"op": "MKDIRS", "permission": mode}, limits)
+        self._call("PUT", "", action, {"op": "MKDIRS", "permission": mode}, limits)
 
     @contextlib.contextmanager
     def _ask_datanode(
         self,
         method: str,
         location: str,
-        what: str,
+        action: str,
         limits: Limits,
-        welcome: Collection[int],
+        ok_statuses: Collection[int],
         body: bytes = b"",
     ) -> Iterator[Response]:
         """Make one request to a DataNode.  If it fails, the error names it and retries avoid it."""
-        what = f"{what} at DataNode {server_of(location)}"
+        action = f"{action} at DataNode {server_of(location)}"
         headers = {"Content-Type": "application/octet-stream"}
-        sent = answered(method, location, what, limits, headers=headers, body=body, welcome=welcome)
-        with self._datanodes.excluding_on_failure(location), _classifying_403(), sent as answer:
-            yield answer
+        sent = answered(
+            method, location, action, limits, headers=headers, body=body, ok_statuses=ok_statuses
+        )
+        with self._datanodes.excluding_on_failure(location), _classifying_403(), sent as response:
+            yield response
 
     @contextlib.contextmanager
-    def _asked(
+    def _ask_namenode(
         self,
         method: str,
         file: str,
-        what: str,
-        welcome: tuple[int, ...],
+        action: str,
+        ok_statuses: tuple[int, ...],
         limits: Limits,
         **query: str,
     ) -> Iterator[Response]:
-        """The answer of the active NameNode, which is asked first the next time."""
-        self._top._renew()
+        """Try the NameNodes in turn, and yield the active one's response.  It goes first next time.
+
+        If all fail, raises TargetBusy if a retry may help, and NoNameNode otherwise.
+        """
+        self._root._renew_token_if_due()
         path = f"{self._folder}/{quote(file)}" if file else self._folder
-        failures, busy = list[tuple[str, str]](), False
-        for namenode in (namenodes := self._top._namenodes):
+        failures = list[tuple[str, str]]()
+        busy = False
+        for namenode in (namenodes := self._root._namenodes):
             url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._auth_query})}"
-            asked = answered(method, url, what, limits, welcome=welcome, explain=_unless_standby)
+            request = answered(
+                method, url, action, limits, ok_statuses=ok_statuses, explain=_explain_error
+            )
             with contextlib.ExitStack() as stack:
                 try:
                     with _classifying_403():
-                        answer = stack.enter_context(asked)
+                        response = stack.enter_context(request)
                 except TargetFailed as error:
                     if isinstance(error, TargetBusy):
                         busy = True
                     elif not isinstance(error.__cause__, RequestFailed):
                         raise
-                    failures.append((namenode, str(error).removeprefix(f"{what}: ")))
+                    failures.append((namenode, str(error).removeprefix(f"{action}: ")))
                     continue
-                self._top._namenodes = [namenode, *(one for one in namenodes if one != namenode)]
-                yield answer
+                self._root._namenodes = [
+                    namenode,
+                    *(other for other in namenodes if other != namenode),
+                ]
+                yield response
                 return
         several = len(failures) > 1
-        said = (f"{namenode}: {why}" if several else why for namenode, why in failures)
-        raise (TargetBusy if busy else NoNameNode)(f"{what}: {'; '.join(said)}")
+        reasons = (f"{namenode}: {reason}" if several else reason for namenode, reason in failures)
+        raise (TargetBusy if busy else NoNameNode)(f"{action}: {'; '.join(reasons)}")
 
-    def _renew(self) -> None:
-        """Have the delegation token be good for another day, where that can be done without
-        Kerberos; elsewhere somebody puts a new one into the file of credentials."""
+    def _renew_token_if_due(self) -> None:
+        """Renew the delegation token if that is due.  A failure is only logged.
+
+        If renewal requires Kerberos, the operator must put new tokens into the credentials file.
+        """
         if time.monotonic() < self._renew_at:
             return
         self._renew_at = time.monotonic() + RENEW_EVERY
         query = {"op": "RENEWDELEGATIONTOKEN", "token": self._delegation}
         if self._user:
-            query["user.name"] = self._user  # who may renew it, where names are believed
+            query["user.name"] = self._user  # names the renewer under simple authentication
         try:
             self._call("PUT", "", "renewing the delegation token", query, SHORT)
         except TargetFailed as error:
@@ -353,11 +382,11 @@ class WebHdfsTarget:
 
 
 @contextlib.contextmanager
-def _parsing(what: str) -> Iterator[None]:
+def _translate_parse_errors(action: str) -> Iterator[None]:
     try:
         yield
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
-        raise TargetFailed(f"{what}: not a valid WebHDFS response") from error
+        raise TargetFailed(f"{action}: not a valid WebHDFS response") from error
 
 
 @contextlib.contextmanager
@@ -382,28 +411,28 @@ def _entry(status: Any) -> Entry:
     return str(status["pathSuffix"]), status.get("type") == "DIRECTORY"
 
 
-def _none_if_new(answer: Response) -> tuple[()]:
-    """A folder that is not there yet has no files."""
-    said = webhdfs_error(answer.body(ANSWER_BYTES))
-    if code_of(said) != "FileNotFoundException":
-        raise TargetFailed(f"{_LISTING}: refused with 404 ({said or 'this is not WebHDFS'})")
+def _empty_if_folder_missing(response: Response) -> tuple[()]:
+    """Return no entries if a 404 means that the folder is missing, or else raise TargetFailed."""
+    reason = webhdfs_error(response.body(ANSWER_BYTES))
+    if code_of(reason) != "FileNotFoundException":
+        raise TargetFailed(f"{_LISTING}: refused with 404 ({reason or 'this is not WebHDFS'})")
     return ()
 
 
-def _location_in(answer: Response, what: str) -> str:
-    if location := answer.headers.get("location", ""):
+def _redirect_url(response: Response, action: str) -> str:
+    if location := response.headers.get("location", ""):
         return location
-    raise TargetFailed(f"{what}: the NameNode returned no DataNode")
+    raise TargetFailed(f"{action}: the NameNode returned no DataNode")
 
 
-def _unless_standby(body: bytes) -> str:
-    """What WebHDFS says in a refusal.  Raises NotActive."""
-    said = webhdfs_error(body)
-    # To who shows a token, some versions say it within another exception.
-    if any(one in said for one in NOT_ACTIVE):
-        raise NotActive(said)
-    if "InvalidToken" in said:
-        return f"{said}; put a new token into -backup-credentials-file"
-    if "No active nodes" in said:
-        return f"{said}; start the DataNodes, or delete the file if they are lost"
-    return said
+def _explain_error(body: bytes) -> str:
+    """Return the message in a WebHDFS error, with any advice.  Raises NotActive for a standby."""
+    message = webhdfs_error(body)
+    # If the request has a token, some versions wrap the standby's exception in another.
+    if any(exception in message for exception in NOT_ACTIVE):
+        raise NotActive(message)
+    if "InvalidToken" in message:
+        return f"{message}; put a new token into -backup-credentials-file"
+    if "No active nodes" in message:
+        return f"{message}; start the DataNodes, or delete the file if they are lost"
+    return message
