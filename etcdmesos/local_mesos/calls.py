@@ -1,7 +1,6 @@
-"""A call is refused for the same reason, and in the same words, as Apache Mesos refuses it.
+"""Pure parsing and validation of API calls, with the same errors as Apache Mesos.
 
-From the body of a request to a call that makes sense.  Whether the caller may say it is seen later.
-Pure.
+The master or the agent checks later whether the caller may make the call.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ Json = dict[str, Any]
 
 
 class Refused(Exception):
-    """The call is answered with this status and text."""
+    """The call is rejected with this HTTP status and text."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -27,7 +26,7 @@ class Refused(Exception):
 
 
 def check_content_type(content_type: str | None) -> None:
-    """Only JSON in; Mesos compares the Content-Type as a whole."""
+    """Raise Refused unless the Content-Type is JSON.  As in Mesos, it must match exactly."""
     if content_type is None:
         raise Refused(400, "Expecting 'Content-Type' to be present")
     if content_type not in ("application/json", "application/x-protobuf"):
@@ -38,22 +37,22 @@ def check_content_type(content_type: str | None) -> None:
 
 
 def check_accept(accept: str | None) -> None:
-    """Only JSON out; asked for where something is sent."""
-    kinds = [part.split(";")[0].strip() for part in (accept or "*/*").split(",")]
-    known = {"application/json", "application/x-protobuf", "application/*", "*/*"}
-    if not known.intersection(kinds):
+    """Raise Refused unless Accept allows JSON or protobuf.  The response is always JSON."""
+    accepted = [part.split(";")[0].strip() for part in (accept or "*/*").split(",")]
+    supported = {"application/json", "application/x-protobuf", "application/*", "*/*"}
+    if not supported.intersection(accepted):
         text = "Expecting 'Accept' to allow 'application/x-protobuf' or 'application/json'"
         raise Refused(406, text)
 
 
 def check_media_types(content_type: str | None, accept: str | None) -> None:
-    """Both."""
+    """Raise Refused unless both the Content-Type and the Accept header are supported."""
     check_content_type(content_type)
     check_accept(accept)
 
 
 def read(body: bytes, message: str) -> Json:
-    """The message of this type in the body."""
+    """Parse a request body as the protobuf type named `message`.  Raises Refused."""
     try:
         return convert(message, parse(body))
     except NotAMessage as error:
@@ -61,24 +60,27 @@ def read(body: bytes, message: str) -> Json:
 
 
 def convert_error(text: str) -> Refused:
-    """JSON that is no message of the protobuf type."""
+    """Return the error for JSON that does not match the protobuf type."""
     return Refused(400, f"Failed to convert JSON into Call protobuf: {text}")
 
 
 def parse(body: bytes) -> Json:
-    """The JSON object in the body.  Bytes that are no UTF-8 are kept; half a character is not."""
+    """Parse a request body as a JSON object.  Raises Refused.
+
+    As in Mesos, bytes that are not UTF-8 are kept, but an escaped lone surrogate is an error.
+    """
     text = body.decode("utf-8", "surrogateescape")
-    end = _end_of_half(text)
+    end = _end_of_lone_surrogate(text)
     if end is not None:
-        raise _unreadable(text[end:])
+        raise _syntax_error(text[end:])
     try:
         value, end = _DECODER.raw_decode(text, len(text) - len(text.lstrip()))
     except json.JSONDecodeError as error:
-        # A control character in a text was read; whatever else is at fault was not.
-        read = error.msg.startswith("Invalid control character")
-        raise _unreadable(text[error.pos + read :]) from error
-    except _Constant as error:
-        raise _unreadable(text[text.index(str(error)) :]) from error
+        # Mesos' parser stops after a control character in a string, but before any other error.
+        consumed = error.msg.startswith("Invalid control character")
+        raise _syntax_error(text[error.pos + consumed :]) from error
+    except _NonJsonConstant as error:
+        raise _syntax_error(text[text.index(str(error)) :]) from error
     if text[end:].strip():
         reason = f"Parsed JSON included non-whitespace trailing characters: {text[end:]}"
         raise Refused(400, f"Failed to parse body into JSON: {reason}")
@@ -87,37 +89,38 @@ def parse(body: bytes) -> Json:
     return value
 
 
-class _Constant(Exception):
-    """NaN or the like, which Python reads."""
+class _NonJsonConstant(Exception):
+    """The text contains NaN or Infinity, which Python would accept but Mesos does not."""
 
 
-def _refuse(name: str) -> None:
-    raise _Constant(name)
+def _reject_constant(name: str) -> None:
+    raise _NonJsonConstant(name)
 
 
-_DECODER = json.JSONDecoder(parse_constant=_refuse)
+_DECODER = json.JSONDecoder(parse_constant=_reject_constant)
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|.)")
 
 
-def _end_of_half(text: str) -> int | None:
-    """Where the first escape ends that is one surrogate without the other."""
-    first = None
+def _end_of_lone_surrogate(text: str) -> int | None:
+    """Return the position after the first escaped UTF-16 surrogate that is unpaired, or None."""
+    # The end of a high surrogate (D800-DBFF), where a low surrogate (DC00-DFFF) must follow.
+    high_end = None
     for escape in _ESCAPE.finditer(text):
         code = int(escape[1] or "0", 16)
-        if first is not None and (escape.start() != first or not 0xDC00 <= code < 0xE000):
-            return first
-        if first is None and 0xDC00 <= code < 0xE000:
+        if high_end is not None and (escape.start() != high_end or not 0xDC00 <= code < 0xE000):
+            return high_end
+        if high_end is None and 0xDC00 <= code < 0xE000:
             return escape.end()
-        first = escape.end() if 0xD800 <= code < 0xDC00 else None
-    return first
+        high_end = escape.end() if 0xD800 <= code < 0xDC00 else None
+    return high_end
 
 
-def _unreadable(rest: str) -> Refused:
+def _syntax_error(rest: str) -> Refused:
     return Refused(400, f"Failed to parse body into JSON: syntax error at line 1 near: {rest}")
 
 
 def present(call: Json, path: str) -> bool:
-    """Is there something at this dotted path?"""
+    """Return whether the call has a non-null value at this dotted path."""
     value: Any = call
     for part in path.split("."):
         if not isinstance(value, dict) or value.get(part) is None:
@@ -127,17 +130,17 @@ def present(call: Json, path: str) -> bool:
 
 
 def valid_uuid(text: str) -> bool:
-    """Base64 of a UUID that Mesos knows."""
+    """Return whether `text` is the base64 encoding of a UUID that Mesos accepts."""
     return is_update_uuid(base64.b64decode(text))
 
 
 def identifier(value: Json | None) -> str:
-    """The text in `{"value": text}`."""
+    """Return the text of an ID like `{"value": text}`, or "" if it is missing."""
     return str((value or {}).get("value", ""))
 
 
-# Each call and the body it must have; None where it may have none.
-_BODIES: dict[str, str | None] = {
+# The field that each type of scheduler call must have, or None if it needs none.
+_REQUIRED_FIELDS: dict[str, str | None] = {
     "SUBSCRIBE": "subscribe",
     "TEARDOWN": None,
     "ACCEPT": "accept",
@@ -159,18 +162,18 @@ _BODIES: dict[str, str | None] = {
 
 
 def validate_scheduler_call(call: Json) -> None:
-    """Refuse what Mesos refuses before it looks for the framework."""
+    """Raise Refused if the call fails the checks that Mesos makes before finding the framework."""
     kind = call.get("type")
-    if kind not in _BODIES:
+    if kind not in _REQUIRED_FIELDS:
         raise _invalid_scheduler_call("Expecting 'type' to be present")
     if kind == "SUBSCRIBE":
         _validate_subscribe(call)
         return
     if "framework_id" not in call:
         raise _invalid_scheduler_call("Expecting 'framework_id' to be present")
-    body = _BODIES[kind]
-    if body is not None and body not in call:
-        raise _invalid_scheduler_call(f"Expecting '{body}' to be present")
+    field = _REQUIRED_FIELDS[kind]
+    if field is not None and field not in call:
+        raise _invalid_scheduler_call(f"Expecting '{field}' to be present")
     if kind == "ACKNOWLEDGE" and not valid_uuid(call["acknowledge"]["uuid"]):
         raise _invalid_scheduler_call("Not a valid UUID")
 
@@ -178,8 +181,8 @@ def validate_scheduler_call(call: Json) -> None:
 def _validate_subscribe(call: Json) -> None:
     if "subscribe" not in call:
         raise _invalid_scheduler_call("Expecting 'subscribe' to be present")
-    named = identifier(call["subscribe"]["framework_info"].get("id"))
-    if named != identifier(call.get("framework_id")):
+    id_in_info = identifier(call["subscribe"]["framework_info"].get("id"))
+    if id_in_info != identifier(call.get("framework_id")):
         raise _invalid_scheduler_call("'framework_id' differs from 'subscribe.framework_info.id'")
 
 
@@ -188,7 +191,7 @@ def _invalid_scheduler_call(text: str) -> Refused:
 
 
 def validate_executor_call(call: Json) -> None:
-    """Refuse what Mesos refuses before it looks for the executor."""
+    """Raise Refused if the call fails the checks that Mesos makes before finding the executor."""
     if "type" not in call:
         raise _invalid_executor_call("Expecting 'type' to be present")
     kind = call["type"].lower()
@@ -206,9 +209,9 @@ def _validate_update(call: Json) -> None:
         raise _invalid_executor_call("Expecting 'uuid' to be present")
     if not valid_uuid(status["uuid"]):
         raise _invalid_executor_call("Not a valid UUID")
-    named = identifier(status.get("executor_id", call["executor_id"]))
-    if named != executor_id:
-        text = f"ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {named}"
+    other = identifier(status.get("executor_id", call["executor_id"]))
+    if other != executor_id:
+        text = f"ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {other}"
         raise _invalid_executor_call(text)
     sender = f"from executor {executor_id} of framework {framework_id}"
     if status.get("source") != "SOURCE_EXECUTOR":

@@ -1,9 +1,8 @@
-"""Masters that contend in ZooKeeper as Mesos' do, for `-zk=zk://h:2181/mesos -masters=2`.
+"""Masters that contend for leadership in ZooKeeper, for `-zk=zk://h:2181/mesos -masters=2`.
 
-Each has a session of its own, and in it an ephemeral znode json.info_<sequence> with its
-MasterInfo; the lowest leads.  Only the leader's books exist (in `embedded/mesos.py`); the others
-listen and send everybody to it.  So masters of another process cannot lead these agents, and a
-path where some are registered is refused.
+As in Mesos, each master has its own session and an ephemeral znode json.info_<sequence> with its
+MasterInfo.  The lowest sequence number leads.  Only the leader has state, and the standbys redirect
+to it.  Masters of another process could not lead these agents, so a path that they use is refused.
 """
 
 from __future__ import annotations
@@ -26,15 +25,15 @@ from etcdmesos.local_mesos.options import servers_and_path
 from etcdmesos.local_mesos.server import Endpoints, Listener, answer
 
 HOST = "127.0.0.1"
-"""Of all masters."""
-_CONNECT_SECONDS = 10.0
-_ZNODE = "json.info_"
-_LEFT_OVER_SECONDS = 15.0
+"""The address of all masters."""
+_CONNECT_TIMEOUT_SECONDS = 10.0
+_ZNODE_PREFIX = "json.info_"
+_STALE_ZNODE_TIMEOUT_SECONDS = 15.0
 """Masters that were killed stay registered until their session expires: kazoo's default is 10 s."""
-_LOOK_AGAIN_SECONDS = 0.25
-_ANSWER_SECONDS = 1.0
-_RECONNECT_SECONDS = 1.0
-"""At most so long between two attempts to reach ZooKeeper; kazoo's default is a minute."""
+_POLL_SECONDS = 0.25
+_PROBE_TIMEOUT_SECONDS = 1.0
+_MAX_RECONNECT_DELAY_SECONDS = 1.0
+"""The longest pause between two attempts to reach ZooKeeper.  kazoo's default is a minute."""
 
 
 class _Contender:
@@ -50,7 +49,7 @@ class _Contender:
         self.port = 0
 
     async def stand_by(self) -> None:
-        """Listen, on the port of before if there was one, and redirect to whoever leads."""
+        """Listen, on the previous port if there was one, and redirect requests to the leader."""
         endpoints = Endpoints("/master")
         endpoints.before = self._redirect
         self._listener = Listener(HOST, self.port, endpoints)
@@ -58,7 +57,7 @@ class _Contender:
         self.port = self._listener.port
 
     async def make_room(self) -> None:
-        """Leave the port to the leader's own listener."""
+        """Stop the standby's listener, which frees the port for a leading master."""
         if self._listener is not None:
             await self._listener.kill()
             self._listener = None
@@ -68,77 +67,82 @@ class _Contender:
         await asyncio.to_thread(self._connect)
 
     async def find_nobody(self) -> None:
-        """Wait until what a killed process left is gone.  Raises OSError when others contend."""
-        left = asyncio.get_running_loop().time() + _LEFT_OVER_SECONDS
-        while others := await asyncio.to_thread(self._registered):
-            late = asyncio.get_running_loop().time() >= left
-            if late or await asyncio.to_thread(any, map(_listens, others.values())):
+        """Wait for the znodes of killed masters to expire.  Raises OSError if any is live."""
+        deadline = asyncio.get_running_loop().time() + _STALE_ZNODE_TIMEOUT_SECONDS
+        while others := await asyncio.to_thread(self._registered_masters):
+            timed_out = asyncio.get_running_loop().time() >= deadline
+            if timed_out or await asyncio.to_thread(any, map(_is_listening, others.values())):
                 raise OSError(
                     f"Mesos masters are registered in ZooKeeper at {self._path} already "
                     f"({', '.join(sorted(others))}): use a different path"
                 )
-            await asyncio.sleep(_LOOK_AGAIN_SECONDS)
+            await asyncio.sleep(_POLL_SECONDS)
 
     async def enter(self) -> None:
-        """Be registered in ZooKeeper, behind those that are; again whenever the session expired.
+        """Create this master's znode, and create it again whenever the session has expired.
 
-        Mesos' masters end when that happens, and their supervisors start them again.
+        A real master exits when its session expires, and its supervisor restarts it.
         """
-        await asyncio.to_thread(self._enter)
+        await asyncio.to_thread(self._create_znode)
         assert self._client is not None
         self._client.add_listener(self._session_changed)
 
     async def leave(self) -> None:
-        """End the session; the znode goes with it."""
+        """Close the session, which deletes the znode."""
         client, self._client = self._client, None
         if client is not None:
-            await asyncio.to_thread(_end, client)
+            await asyncio.to_thread(_close_client, client)
 
     def _session_changed(self, state: str) -> None:
-        """On kazoo's own thread, which must not wait."""
+        """Recreate the znode after an expiry.  This runs on kazoo's thread, and must not block."""
         client = self._client
         if state == KazooState.LOST:
             self._expired = True
         elif state == KazooState.CONNECTED and self._expired and client is not None:
             self._expired = False
-            client.handler.spawn(client.retry, self._enter)
+            client.handler.spawn(client.retry, self._create_znode)
 
     def _redirect(self, _path: str, request: Request) -> Response:
         return answer(307, "", {"location": f"//{self._leader()}{request.url.path}"})
 
     def _connect(self) -> None:
-        again = {"max_tries": -1, "max_delay": _RECONNECT_SECONDS}
-        client = KazooClient(hosts=self._servers, connection_retry=again)
+        retry = {"max_tries": -1, "max_delay": _MAX_RECONNECT_DELAY_SECONDS}
+        client = KazooClient(hosts=self._servers, connection_retry=retry)
         try:
-            client.start(timeout=_CONNECT_SECONDS)
+            client.start(timeout=_CONNECT_TIMEOUT_SECONDS)
         except client.handler.timeout_exception:
             raise OSError(f"no ZooKeeper answers at {self._servers}") from None
         self._client = client
         client.ensure_path(self._path)
 
-    def _registered(self) -> dict[str, bytes]:
-        """Who is there, and what each says of itself."""
-        client, found = self._client, {}
+    def _registered_masters(self) -> dict[str, bytes]:
+        """Return the MasterInfo of each registered master, by znode name."""
+        client = self._client
+        infos = {}
         assert client is not None
         for name in client.get_children(self._path):
-            if name.startswith(_ZNODE):
+            if name.startswith(_ZNODE_PREFIX):
                 with contextlib.suppress(NoNodeError):
-                    found[name] = client.get(f"{self._path}/{name}")[0]
-        return found
+                    infos[name] = client.get(f"{self._path}/{name}")[0]
+        return infos
 
-    def _enter(self) -> None:
+    def _create_znode(self) -> None:
         assert self._client is not None
         self._client.create(
-            f"{self._path}/{_ZNODE}", self._info(), ephemeral=True, sequence=True, makepath=True
+            f"{self._path}/{_ZNODE_PREFIX}",
+            self._master_info(),
+            ephemeral=True,
+            sequence=True,
+            makepath=True,
         )
 
-    def _info(self) -> bytes:
+    def _master_info(self) -> bytes:
         address = {"hostname": "localhost", "ip": HOST, "port": self.port}
         info = {
             "address": address,
             "hostname": "localhost",
             "id": str(uuid.uuid4()),
-            # Mesos writes the four bytes as they lie in its memory.
+            # Mesos reads the address's four bytes as a little-endian integer.
             "ip": struct.unpack("<I", socket.inet_aton(HOST))[0],
             "pid": f"master@{HOST}:{self.port}",
             "port": self.port,
@@ -147,17 +151,17 @@ class _Contender:
         return json.dumps(info).encode()
 
 
-def _listens(info: bytes) -> bool:
-    """Whether the master that says this of itself answers."""
+def _is_listening(info: bytes) -> bool:
+    """Return whether the master with this MasterInfo accepts connections."""
     try:
         address = json.loads(info)["address"]
-        with socket.create_connection((address["ip"], address["port"]), _ANSWER_SECONDS):
+        with socket.create_connection((address["ip"], address["port"]), _PROBE_TIMEOUT_SECONDS):
             return True
     except (OSError, ValueError, TypeError, KeyError):
         return False
 
 
-def _end(client: KazooClient) -> None:
+def _close_client(client: KazooClient) -> None:
     client.stop()
     client.close()
 
@@ -172,11 +176,11 @@ class Contenders:
         leader: Callable[[], str],
         version: str = VERSION["version"],
     ) -> None:
-        """`leader` gives the host:port of whoever leads."""
+        """Create `count` contenders.  `leader` returns the current leader's host:port."""
         self._queue = [_Contender(url, leader, version) for _ in range(count)]
 
     async def start(self, leading_port: int) -> None:
-        """Register all, the leader, which listens on `leading_port` already, before the others.
+        """Register all masters, starting with the leader, which listens on `leading_port`.
 
         Raises OSError when ZooKeeper does not answer, or other masters contend at this path.
         """
@@ -190,14 +194,14 @@ class Contenders:
             await contender.enter()
 
     async def hand_over(self) -> int:
-        """The leader is gone; the port of the next one, which is free now."""
+        """Remove the leader from the election.  Free the next master's port, and return it."""
         await self._queue[0].leave()
         self._queue.append(self._queue.pop(0))
         await self._queue[0].make_room()
         return self._queue[0].port
 
     async def rejoin(self) -> None:
-        """The one that led before is started again, and stands behind the others."""
+        """Put the former leader back into the election, behind the other masters."""
         last = self._queue[-1]
         if last is not self._queue[0]:
             await last.stand_by()
@@ -205,7 +209,7 @@ class Contenders:
         await last.enter()
 
     async def stop(self) -> None:
-        """All leave, and listen no more."""
+        """Close every master's standby listener and ZooKeeper session."""
         for contender in self._queue:
             await contender.make_room()
             await contender.leave()

@@ -24,7 +24,7 @@ Action = Callable[[Json], Awaitable[Json]]
 
 
 class ControlServer:
-    """`actions` by their path, without /control; `overview` is what GET /control/agents shows."""
+    """Serves each of `actions` at its path under /control, and `overview` at /control/agents."""
 
     def __init__(
         self, port: int, overview: Callable[[], Awaitable[Json]], actions: Mapping[str, Action]
@@ -38,15 +38,15 @@ class ControlServer:
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """Return the port of the control API."""
         return self._listener.port
 
     async def start(self) -> None:
-        """Listen."""
+        """Start serving the control API."""
         await self._listener.open()
 
     async def stop(self) -> None:
-        """Listen no more."""
+        """Stop serving the control API."""
         await self._listener.kill()
 
     def _handler(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
@@ -65,19 +65,19 @@ class ControlServer:
         return answer_json(request, await self._overview())
 
 
-def agent_meant(body: Json, known: Mapping[str, set[str]]) -> str:
-    """The name of the agent that a body names by one of the words it is known by."""
-    wanted = body.get("agent")
-    if not isinstance(wanted, str):
+def agent_meant(body: Json, aliases_by_name: Mapping[str, set[str]]) -> str:
+    """Return the name of the agent that the body's `agent` is an alias of.  Raises Refused."""
+    alias = body.get("agent")
+    if not isinstance(alias, str):
         raise Refused(400, "the body must name an 'agent'")
-    for name, words in known.items():
-        if wanted in words:
+    for name, aliases in aliases_by_name.items():
+        if alias in aliases:
             return name
-    raise Refused(400, f"no agent '{wanted}'; there are {', '.join(known)}")
+    raise Refused(400, f"no agent '{alias}'; there are {', '.join(aliases_by_name)}")
 
 
 def seconds(body: Json, name: str, default: float | None) -> float:
-    """A time given in a body."""
+    """Return the body's field `name` as a non-negative number of seconds.  Raises Refused."""
     value = body.get(name, default)
     if not isinstance(value, (int, float)) or isinstance(value, bool) or value < 0:
         raise Refused(400, f"'{name}' must be a number of seconds, 0 or more")

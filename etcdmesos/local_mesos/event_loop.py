@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 @contextlib.contextmanager
 def event_loop() -> Iterator[Callable[[Coroutine[Any, Any, T]], T]]:
-    """A thread with an event loop; what is handed out runs a coroutine in it and waits."""
+    """Run an event loop on a thread.  Yield a function that runs a coroutine there and waits."""
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, name="embedded-mesos", daemon=True)
     thread.start()

@@ -1,6 +1,6 @@
-"""What can't work is refused before anything starts, in one line.
+"""The options of a local Mesos, and the flags that equivalent Mesos daemons would have.
 
-Here are the options of an embedded Mesos, and the flags that equal daemons would have.  Pure.
+Invalid options are rejected with a one-line error before anything starts.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ PORTS_PER_AGENT = 100
 
 @dataclass(frozen=True, kw_only=True)
 class Options:
-    """How many of what, where; times in seconds.
+    """The size, addresses and timeouts of a local Mesos.  Times are in seconds.
 
-    Ports: 0 asks for a free one. `control_port` None is `master_port` + 1 (free if that is
-    0). Agent n offers the n-th hundred of ports from `first_port` on. `attributes` are as
-    mesos-agent takes them, where `%n` stands for the number of the agent; `domains` are
-    `region/zone`. Of several, agents take each in turn. The master is in the first domain.
-    With `zk`, as mesos-master takes it, `masters` contend there and the first one leads.
+    Port 0 selects a free port.  `control_port` defaults to `master_port` + 1, or to a free port if
+    `master_port` is 0.  Agent n offers the n-th block of 100 ports from `first_port`.
+
+    `attributes` have mesos-agent's format, with `%n` for the agent's number.  `domains` are
+    `region/zone`.  Both are assigned to agents round-robin, and the master is in the first domain.
+    If `zk` is set, in mesos-master's format, `masters` contend there and the first one leads.
     """
 
     master_port: int = 5050
@@ -56,7 +57,7 @@ class Options:
     seed: int | None = None
 
     def __post_init__(self) -> None:
-        """Refuse, in one line, what can't work."""
+        """Raise ValueError for an invalid option."""
         for name in ("master_port", "control_port", "agent_port"):
             port = getattr(self, name)
             if port is not None and not 0 <= port <= 65535:
@@ -76,22 +77,23 @@ class Options:
         last_port = self.first_port + self.agents * PORTS_PER_AGENT - 1
         if self.first_port < 1 or last_port > 65535:
             raise ValueError(f"agents would offer ports {self.first_port} to {last_port}")
-        positive = [one.name for one in fields(self) if one.type == "float"]
+        positive = [field.name for field in fields(self) if field.type == "float"]
         for name in [*positive, "ping_timeouts_max"]:
             value = getattr(self, name)
             if not value > 0:
                 raise ValueError(f"{name} must be more than 0, not {value}")
+        # Building each AgentInfo validates the attributes and domains.
         for number in range(1, self.agents + 1):
             self.agent_info(number)
 
     def effective_control_port(self) -> int:
-        """Where the control API listens."""
+        """Return the port for the control API.  0 means any free port."""
         if self.control_port is not None:
             return self.control_port
         return self.master_port + 1 if self.master_port else 0
 
     def master_settings(self) -> MasterSettings:
-        """The master's part."""
+        """Return the options that apply to the master."""
         return MasterSettings(
             heartbeat_interval=self.heartbeat_interval,
             allocation_interval=self.allocation_interval,
@@ -102,7 +104,7 @@ class Options:
         )
 
     def agent_settings(self) -> AgentSettings:
-        """The part of all agents."""
+        """Return the options that apply to every agent."""
         return AgentSettings(
             registration_timeout=self.executor_registration_timeout,
             reregistration_timeout=self.executor_reregistration_timeout,
@@ -113,7 +115,7 @@ class Options:
         )
 
     def agent_info(self, number: int) -> Json:
-        """The AgentInfo of the agent with this number, counted from 1."""
+        """Return the AgentInfo of the agent with this number, counted from 1."""
         info: Json = {
             "hostname": f"127.0.0.{10 + number}",
             "port": self.agent_port,
@@ -128,20 +130,20 @@ class Options:
         return {**info, "domain": domain} if domain else info
 
     def total(self, number: int) -> Resources:
-        """All that this agent has."""
+        """Return all resources of the agent with this number."""
         first = self.first_port + (number - 1) * PORTS_PER_AGENT
         amounts = {"cpus": self.cpus, "mem": self.mem, "disk": self.disk}
         scalars = {name: round(amount * 1000) for name, amount in amounts.items()}
         return Resources(scalars, {"ports": ((first, first + PORTS_PER_AGENT - 1),)})
 
     def domain(self, number: int) -> Json | None:
-        """Of the agent with this number; the master is in that of the first."""
+        """Return the DomainInfo of the agent with this number.  The master shares agent 1's."""
         if not self.domains:
             return None
         return domain_info(self.domains[(number - 1) % len(self.domains)])
 
 
-_COMMON = {
+_COMMON_FLAGS = {
     "authenticate_http_readonly": "false",
     "authenticate_http_readwrite": "false",
     "help": "false",
@@ -159,11 +161,11 @@ _COMMON = {
 def master_flags(
     *, port: int, host: str, cluster: str, work_dir: str, allocation: float, ping: float, pings: int
 ) -> dict[str, str]:
-    """The flags an equal mesos-master would have been started with."""
+    """Return the flags of an equivalent mesos-master."""
     return dict(
         sorted(
             {
-                **_COMMON,
+                **_COMMON_FLAGS,
                 "agent_ping_timeout": duration(ping),
                 "agent_reregister_timeout": "10mins",
                 "allocation_interval": duration(allocation),
@@ -203,11 +205,11 @@ def agent_flags(
     domain: str,
     durations: dict[str, float],
 ) -> dict[str, str]:
-    """The flags an equal mesos-agent would have been started with."""
+    """Return the flags of an equivalent mesos-agent."""
     return dict(
         sorted(
             {
-                **_COMMON,
+                **_COMMON_FLAGS,
                 "attributes": attributes,
                 "authenticatee": "crammd5",
                 "authorizer": "local",
@@ -234,7 +236,7 @@ def agent_flags(
 
 
 def servers_and_path(url: str) -> tuple[str, str]:
-    """(h1:2181,h2:2181 and /mesos) of zk://h1:2181,h2:2181/mesos.  Raises ValueError."""
+    """Split `zk://h1:2181,h2:2181/mesos` into its servers and its path.  Raises ValueError."""
     servers, slash, path = url.removeprefix("zk://").partition("/")
     if not url.startswith("zk://") or not servers or "@" in url or not (slash and path.strip("/")):
         raise ValueError("zk must be zk://host:port,host:port/path, without credentials")
@@ -248,26 +250,26 @@ _SET = re.compile(r"\{(.*)\}")
 
 
 def parse_attributes(text: str) -> dict[str, str]:
-    """`name:value;name:value`, as mesos-agent's --attributes. Raises ValueError."""
-    found = {}
+    """Parse `name:value;name:value`, as in mesos-agent's --attributes.  Raises ValueError."""
+    attributes = {}
     for part in filter(None, (part.strip() for part in text.split(";"))):
         name, colon, value = part.partition(":")
         if not (name.strip() and colon and value.strip()):
             raise ValueError(f"attribute '{part}' must be name:value")
-        found[name.strip()] = value.strip()
-    return found
+        attributes[name.strip()] = value.strip()
+    return attributes
 
 
 def render_attributes(attributes: dict[str, str]) -> list[Json]:
-    """As in AgentInfo and in offers; Mesos guesses the type from the value."""
-    return [{"name": name, **_typed(value)} for name, value in attributes.items()]
+    """Return the attributes as in an AgentInfo.  As in Mesos, each value determines its type."""
+    return [{"name": name, **_typed_value(value)} for name, value in attributes.items()]
 
 
-def _typed(value: str) -> Json:
+def _typed_value(value: str) -> Json:
     if match := _RANGES.fullmatch(value):
         pairs = [pair.strip().split("-") for pair in match[1].split(",")]
-        shown = [{"begin": int(begin), "end": int(end)} for begin, end in pairs]
-        return {"type": "RANGES", "ranges": {"range": shown}}
+        ranges = [{"begin": int(begin), "end": int(end)} for begin, end in pairs]
+        return {"type": "RANGES", "ranges": {"range": ranges}}
     if match := _SET.fullmatch(value):
         return {"type": "SET", "set": {"item": [item.strip() for item in match[1].split(",")]}}
     if re.fullmatch(r"[+-]?\d+(\.\d*)?", value):
@@ -276,25 +278,25 @@ def _typed(value: str) -> Json:
 
 
 def short_attributes(rendered: list[Json]) -> Json:
-    """As the object that /state shows: numbers as such, all else as text."""
-    return {one["name"]: _SHORT[one["type"]](one) for one in rendered}
+    """Return the attributes as /state shows them: scalars as numbers, and all others as text."""
+    return {attribute["name"]: _SHORT_FORMS[attribute["type"]](attribute) for attribute in rendered}
 
 
-def _short_ranges(one: Json) -> str:
-    pairs = [f"{pair['begin']}-{pair['end']}" for pair in one["ranges"]["range"]]
+def _short_ranges(attribute: Json) -> str:
+    pairs = [f"{pair['begin']}-{pair['end']}" for pair in attribute["ranges"]["range"]]
     return f"[{', '.join(pairs)}]"
 
 
-_SHORT: dict[str, Callable[[Json], Any]] = {
+_SHORT_FORMS: dict[str, Callable[[Json], Any]] = {
     "RANGES": _short_ranges,
-    "SET": lambda one: "{" + ", ".join(one["set"]["item"]) + "}",
-    "SCALAR": lambda one: one["scalar"]["value"],
-    "TEXT": lambda one: one["text"]["value"],
+    "SET": lambda attribute: "{" + ", ".join(attribute["set"]["item"]) + "}",
+    "SCALAR": lambda attribute: attribute["scalar"]["value"],
+    "TEXT": lambda attribute: attribute["text"]["value"],
 }
 
 
 def domain_info(text: str) -> Json:
-    """A DomainInfo from `region/zone`. Raises ValueError."""
+    """Parse `region/zone` into a DomainInfo.  Raises ValueError."""
     region, slash, zone = text.partition("/")
     if not (region and slash and zone):
         raise ValueError(f"domain '{text}' must be region/zone")

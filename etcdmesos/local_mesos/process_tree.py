@@ -1,9 +1,10 @@
-"""Which processes belong to a container, and their end, even if whoever started them is killed.
+"""Finds and kills the processes of containers, even after the process that started them is killed.
 
-A container is what descends from its first process plus whatever shares a session or a process
-group with any of that: what the posix launcher of Mesos kills.  Executors must outlive their agent,
-so no process can be the parent of all; a watchdog notices when this one is gone.  It is this file,
-run as a script with nothing but the standard library.
+As for Mesos' posix launcher, a container is its first process, all descendants, and every process
+that shares a session or process group with one of those.
+
+Executors must outlive their agent, so they have no common parent.  Instead, a watchdog kills them
+when this process exits.  It runs this file as a script, with only the standard library.
 """
 
 import contextlib
@@ -38,47 +39,51 @@ def _processes() -> dict[int, tuple[int, int, int]]:
 
 
 def members(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
-    """Living processes of the containers whose first processes are (or were) `leaders`.
+    """Return the live processes of the containers whose first processes are or were `leaders`.
 
-    `marks` are directories: a process that has a path in one of them in a variable of Mesos'
-    (its sandbox, say) belongs to it even after it made a session of its own and lost its parent.
+    `marks` are directories.  A process is also included if one of its MESOS_* variables, such as
+    its sandbox, is a path under one of them.  This finds orphans that started their own session.
     """
     table = _processes()
-    own = {os.getpid(), 0, 1}
-    found = {pid for pid in leaders if pid in table}
+    protected = {os.getpid(), 0, 1}
+    pids = {pid for pid in leaders if pid in table}
     sessions, groups = set(leaders), set(leaders)
     for pid in table:
-        if marks and _marked(pid, marks):
-            found.add(pid)
+        if marks and _has_mesos_path_under(pid, marks):
+            pids.add(pid)
     while True:
-        for pid in found:
+        for pid in pids:
             groups.add(table[pid][1])
             sessions.add(table[pid][2])
         own_group, own_session = os.getpgrp(), os.getsid(0)
         groups -= {own_group, 0}
         sessions -= {own_session, 0}
-        more = {
+        related = {
             pid
             for pid, (parent, group, session) in table.items()
-            if parent in found or group in groups or session in sessions
+            if parent in pids or group in groups or session in sessions
         }
-        if more <= found:
-            return found - own
-        found |= more
+        if related <= pids:
+            return pids - protected
+        pids |= related
 
 
-def _marked(pid: int, marks: tuple[str, ...]) -> bool:
+def _has_mesos_path_under(pid: int, prefixes: tuple[str, ...]) -> bool:
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             variables = file.read().split(b"\0")
     except OSError:
         return False
-    paths = [value for name, _, value in (v.partition(b"=") for v in variables) if _ours(name)]
-    return any(path.startswith(mark.encode()) for path in paths for mark in marks)
+    paths = [
+        value
+        for name, _, value in (v.partition(b"=") for v in variables)
+        if _is_mesos_variable(name)
+    ]
+    return any(path.startswith(prefix.encode()) for path in paths for prefix in prefixes)
 
 
-def _ours(name: bytes) -> bool:
-    # Not PWD: somebody's shell may be in that directory.
+def _is_mesos_variable(name: bytes) -> bool:
+    # PWD must not count, because a user's shell may be in that directory.
     return name.startswith(b"MESOS_")
 
 
@@ -98,14 +103,14 @@ def kill(leaders: set[int], marks: tuple[str, ...] = ()) -> None:
         time.sleep(0.001)
 
 
-def watch(lines: int) -> None:
-    """Keep book of containers told on a pipe; when it ends, end those that are left.
+def watch(pipe_fd: int) -> None:
+    """Track the containers announced on a pipe, and kill the remaining ones when it closes.
 
-    Lines are `+pid`, `-pid` and `=directory`, under which all sandboxes lie.
+    The lines are `+pid` (started), `-pid` (exited) and `=directory` (contains the sandboxes).
     """
     leaders: set[int] = set()
     marks: set[str] = set()
-    with os.fdopen(lines) as pipe:
+    with os.fdopen(pipe_fd) as pipe:
         for line in pipe:
             sign, rest = line[0], line[1:].rstrip("\n")
             if sign == "+":
@@ -118,42 +123,42 @@ def watch(lines: int) -> None:
 
 
 class Watchdog:
-    """Runs from the beginning until `stop`."""
+    """A child process that kills all containers when this process exits or calls `stop`."""
 
     def __init__(self, work_dir: str) -> None:
-        """`work_dir` is where all sandboxes are; their containers are found by that, too."""
+        """Start the watchdog.  It also kills any container with a sandbox under `work_dir`."""
         import inspect
         import subprocess
 
-        reading, self._pipe = os.pipe()
-        # A copy: our own modules may lie in a zip file, where no interpreter starts them.
+        read_fd, self._pipe = os.pipe()
+        # Run a copy, because this module may be in a zip file, where it cannot run as a script.
         script = os.path.join(work_dir, "watchdog.py")
         with open(script, "w") as file:
             file.write(inspect.getsource(sys.modules[__name__]))
         self._process = subprocess.Popen(
-            [sys.executable, "-I", "-S", script, str(reading)],
-            pass_fds=[reading],
+            [sys.executable, "-I", "-S", script, str(read_fd)],
+            pass_fds=[read_fd],
             stdin=subprocess.DEVNULL,
             start_new_session=True,
             cwd="/",
         )
-        os.close(reading)
-        self._tell(f"={work_dir}{os.sep}")
+        os.close(read_fd)
+        self._send(f"={work_dir}{os.sep}")
 
-    def _tell(self, line: str) -> None:
+    def _send(self, line: str) -> None:
         if self._pipe >= 0:
             os.write(self._pipe, line.encode() + b"\n")
 
     def started(self, pid: int) -> None:
-        """This process leads a container from now on."""
-        self._tell(f"+{pid}")
+        """Tell the watchdog that `pid` is the first process of a new container."""
+        self._send(f"+{pid}")
 
     def ended(self, pid: int) -> None:
-        """This one's container is no more."""
-        self._tell(f"-{pid}")
+        """Tell the watchdog that the container of `pid` has exited."""
+        self._send(f"-{pid}")
 
     def stop(self) -> None:
-        """End it; what containers there are end, too."""
+        """Make the watchdog kill the remaining containers, and wait for it to exit."""
         if self._pipe >= 0:
             os.close(self._pipe)
             self._pipe = -1
@@ -161,7 +166,7 @@ class Watchdog:
 
 
 if __name__ == "__main__":
-    # Ctrl-C and the like are for the one we watch; our turn comes when it is gone.
+    # These signals are meant for the watched process.  The watchdog must outlive it to clean up.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     watch(int(sys.argv[1]))

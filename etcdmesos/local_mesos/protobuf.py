@@ -1,7 +1,8 @@
-"""From JSON to a message, by Mesos' rules and in its words. Pure.
+"""Pure conversion of JSON to protobuf messages, with Mesos' rules and error messages.
 
-Numbers and truth values may be texts, one object stands for a list of one, null is left out, and
-unknown names of enums are as good as left out where the field may be. All else must fit.
+Numbers and booleans may be strings, and a single value may stand for a list of one.  Nulls are
+dropped, and so are unknown enum values unless the field is required.  Any other mismatch is an
+error.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, NamedTuple
 
-# The messages that schedulers and executors send to Mesos 1.11: their fields. Data only.
+# The fields of the messages that schedulers and executors send to Mesos 1.11.
 #
-# `name!kind` is a required field, `name?kind` an optional one, `name*kind` a repeated one; `=` is
-# what an optional one is when it is left out.  A kind is a message, an enum, or text, bytes, bool,
-# double, int32 to uint64; `any` is passed on as it came.  Fields that are not here are ignored, as
-# Mesos ignores those it does not know.
+# `name!kind` is a required field, `name?kind` an optional one, and `name*kind` a repeated one.
+# `=` gives the default.  A kind is a message, an enum, or text, bytes, bool, double, or int32 to
+# uint64.  A field of kind `any` is passed on unchanged.  Unlisted fields are ignored, as Mesos
+# ignores unknown fields.
 
 
 MESSAGES = {
@@ -150,7 +151,7 @@ _BASE64 = re.compile(r"[A-Za-z0-9+/\s]*")
 
 
 class NotAMessage(ValueError):
-    """The JSON does not fit; the text says why."""
+    """The JSON does not match the message type."""
 
 
 class _Field(NamedTuple):
@@ -162,103 +163,109 @@ class _Field(NamedTuple):
 
 @cache
 def _fields(message: str) -> dict[str, _Field]:
-    found = _FIELD.findall(MESSAGES[message])
+    definitions = _FIELD.findall(MESSAGES[message])
     return {
-        name: _Field(name, label, kind, _scalar(name, kind, default) if default else None)
-        for name, label, kind, default in found
+        name: _Field(name, label, kind, _convert_scalar(name, kind, default) if default else None)
+        for name, label, kind, default in definitions
     }
 
 
 @cache
-def _names(enum: str) -> frozenset[str]:
+def _enum_values(enum: str) -> frozenset[str]:
     return frozenset(ENUMS[enum].split())
 
 
 def convert(message: str, value: Any) -> Json:
-    """The message in this JSON.  Raises NotAMessage."""
+    """Convert a JSON value to the message type named `message`.  Raises NotAMessage."""
     if not isinstance(value, dict):
         raise NotAMessage("Expecting a JSON object")
-    found = _message(message, value)
-    missing = ", ".join(_missing(message, found, ""))
+    result = _convert_message(message, value)
+    missing = ", ".join(_missing_fields(message, result, ""))
     if missing:
         raise NotAMessage(f"Missing required fields: {missing}")
-    return found
+    return result
 
 
-def _message(message: str, value: Json) -> Json:
+def _convert_message(message: str, value: Json) -> Json:
+    """Convert the known fields and fill in defaults.  The label "*" marks a repeated field."""
     fields = _fields(message)
-    found = {name: field.default for name, field in fields.items() if field.default is not None}
+    result = {name: field.default for name, field in fields.items() if field.default is not None}
     for name in sorted(fields.keys() & value.keys()):
-        field, given = fields[name], value[name]
-        if isinstance(given, list) and field.label != "*" and field.kind != "any":
+        field = fields[name]
+        raw = value[name]
+        if isinstance(raw, list) and field.label != "*" and field.kind != "any":
             raise NotAMessage(f"Not expecting a JSON array for field '{name}'")
-        several = given if isinstance(given, list) and field.label == "*" else [given]
+        elements = raw if isinstance(raw, list) and field.label == "*" else [raw]
         items = [
             item
-            for item in (_value(field, one) for one in several if one is not None)
+            for item in (
+                _convert_value(field, element) for element in elements if element is not None
+            )
             if item is not None
         ]
         if items:
-            found[name] = items if field.label == "*" else items[0]
-    return found
+            result[name] = items if field.label == "*" else items[0]
+    return result
 
 
-def _value(field: _Field, value: Any) -> Any:
-    """None is left out."""
+def _convert_value(field: _Field, value: Any) -> Any:
+    """Convert one value of a field.  Return None for an unknown enum value that may be dropped."""
     name, label, kind, _ = field
     if kind == "any":
         return value
     if kind in MESSAGES:
         if isinstance(value, dict):
-            return _message(kind, value)
+            return _convert_message(kind, value)
     elif kind in ENUMS:
         if isinstance(value, str):
-            if value not in _names(kind) and label == "!":
+            if value not in _enum_values(kind) and label == "!":
                 raise NotAMessage(f"Failed to find enum for '{value}'")
-            return value if value in _names(kind) else None
+            return value if value in _enum_values(kind) else None
     elif isinstance(value, str | int | float):
-        return _scalar(name, kind, value)
-    raise _unexpected(name, value)
+        return _convert_scalar(name, kind, value)
+    raise _type_error(name, value)
 
 
-def _unexpected(name: str, value: Any) -> NotAMessage:
+def _type_error(name: str, value: Any) -> NotAMessage:
     return NotAMessage(f"Not expecting a JSON {_JSON_KINDS[type(value)]} for field '{name}'")
 
 
-def _scalar(name: str, kind: str, value: Any) -> Any:
+def _convert_scalar(name: str, kind: str, value: Any) -> Any:
     if kind in ENUMS:
         return value
     if kind in ("text", "bytes"):
         if not isinstance(value, str):
-            raise _unexpected(name, value)
+            raise _type_error(name, value)
         return value if kind == "text" else base64_text(name, value)
-    wanted = "boolean" if kind == "bool" else "number"
+    json_type = "boolean" if kind == "bool" else "number"
     if isinstance(value, str):
-        value = _from_text(name, wanted, value)
+        value = _parse_quoted(name, json_type, value)
     if isinstance(value, bool) != (kind == "bool"):
-        raise _unexpected(name, value)
+        raise _type_error(name, value)
     if kind == "double":
         return float(value)
-    return value if kind == "bool" else _whole(kind, value)
+    return value if kind == "bool" else _cast_to_integer(kind, value)
 
 
-def _whole(kind: str, value: float) -> int:
-    """As C++ puts a number into so many bits."""
+def _cast_to_integer(kind: str, value: float) -> int:
+    """Truncate a number to the integer type `kind`, wrapping around as a C++ cast does."""
     size = 1 << _BITS[kind]
-    rest = int(value) % size
-    return rest - size if kind.startswith("int") and rest >= size // 2 else rest
+    unsigned = int(value) % size
+    return unsigned - size if kind.startswith("int") and unsigned >= size // 2 else unsigned
 
 
-def _from_text(name: str, wanted: str, text: str) -> Any:
+def _parse_quoted(name: str, json_type: str, text: str) -> Any:
     try:
         value = json.loads(text, parse_constant=_refuse_constant)
     except ValueError:
         problem = f"syntax error at line 1 near: {near(text)}"
     else:
-        if isinstance(value, bool) == (wanted == "boolean") and isinstance(value, int | float):
+        if isinstance(value, bool) == (json_type == "boolean") and isinstance(value, int | float):
             return value
         problem = "Unexpected JSON type parsed"
-    raise NotAMessage(f"Failed to parse '{text}' as a JSON {wanted} for field '{name}': {problem}")
+    raise NotAMessage(
+        f"Failed to parse '{text}' as a JSON {json_type} for field '{name}': {problem}"
+    )
 
 
 def _refuse_constant(name: str) -> None:
@@ -266,29 +273,31 @@ def _refuse_constant(name: str) -> None:
 
 
 def near(text: str) -> str:
-    """What Mesos says is at fault in a text that begins no JSON: what it did not read."""
-    for word in ("null", "true", "false"):
-        if text.startswith(word[0]):
-            same = 1
-            while text[same : same + 1] == word[same : same + 1] != "":
-                same += 1
-            return text[same:]
+    """Return the rest of invalid JSON from where Mesos' parser stops, which its error quotes."""
+    for literal in ("null", "true", "false"):
+        if text.startswith(literal[0]):
+            matched = 1
+            while text[matched : matched + 1] == literal[matched : matched + 1] != "":
+                matched += 1
+            return text[matched:]
     return re.sub(r"^[0-9][0-9+.eE-]*", "", text)
 
 
 def base64_text(name: str, text: str) -> str:
-    """Padding may lack; what is passed on has it."""
-    known = _BASE64.match(text)
-    end = known.end() if known else 0
+    """Return base64 text with correct padding, which the input may lack.  Raises NotAMessage."""
+    valid_prefix = _BASE64.match(text)
+    end = valid_prefix.end() if valid_prefix else 0
     if end < len(text) and text[end] != "=":
         reason = f"Invalid character '{text[end]}'"
         raise NotAMessage(f"Failed to base64 decode bytes field '{name}': {reason}")
     digits = "".join(text[:end].split())
+    # A single leftover digit does not encode a whole byte, so drop it.
     digits = digits[: len(digits) - (len(digits) % 4 == 1)]
     return base64.b64encode(base64.b64decode(digits + "=" * (-len(digits) % 4))).decode()
 
 
-def _missing(message: str, value: Json, path: str) -> Iterator[str]:
+def _missing_fields(message: str, value: Json, path: str) -> Iterator[str]:
+    """Yield the path of every required field that is missing, also in nested messages."""
     fields = _fields(message).values()
     for field in fields:
         if field.label == "!" and field.name not in value:
@@ -297,7 +306,9 @@ def _missing(message: str, value: Json, path: str) -> Iterator[str]:
         if field.kind in MESSAGES and field.name in value:
             inner = value[field.name]
             if field.label == "*":
-                for number, one in enumerate(inner):
-                    yield from _missing(field.kind, one, f"{path}{field.name}[{number}].")
+                for number, element in enumerate(inner):
+                    yield from _missing_fields(
+                        field.kind, element, f"{path}{field.name}[{number}]."
+                    )
             else:
-                yield from _missing(field.kind, inner, f"{path}{field.name}.")
+                yield from _missing_fields(field.kind, inner, f"{path}{field.name}.")

@@ -1,9 +1,8 @@
-"""HTTP listeners that can die like a process: uvicorn servers in one event loop.
+"""HTTP listeners that can be paused or killed like a process: uvicorn servers in one event loop.
 
-What is here knows HTTP and nothing of Mesos: paths to handlers, one-shot answers,
-event streams with one RecordIO record per chunk, and listeners that can be frozen
-(SIGSTOP: connects, then answers nothing) or killed (connections end without the
-last chunk, then refused).
+This module routes paths to handlers, and sends plain responses and RecordIO event streams.  A
+paused listener accepts connections but does not respond, as after SIGSTOP.  A killed listener cuts
+its connections without the last chunk, and refuses new ones.
 """
 
 from __future__ import annotations
@@ -33,13 +32,13 @@ PLAIN = "text/plain; charset=utf-8"
 
 
 def to_json(value: Any) -> bytes:
-    """Compact JSON; bytes that were no UTF-8 come out as they went in."""
+    """Encode a value as compact JSON.  Bytes that were not UTF-8 pass through unchanged."""
     text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
     return text.encode("utf-8", "surrogateescape")
 
 
 def answer(status: int, text: str = "", headers: dict[str, str] | None = None) -> Response:
-    """A plain answer, worded as libprocess words it."""
+    """Return a plain-text response, with the Content-Type that libprocess uses."""
     response = Response(text, status, headers)
     if text:
         response.headers["content-type"] = PLAIN
@@ -47,11 +46,11 @@ def answer(status: int, text: str = "", headers: dict[str, str] | None = None) -
 
 
 def answer_json(request: Request, value: Any) -> Response:
-    """JSON, or with ?jsonp=name the call of that function."""
-    padding = request.query_params.get("jsonp")
+    """Return a JSON response, or JSONP if the request has a `jsonp` parameter."""
+    callback = request.query_params.get("jsonp")
     body = to_json(value)
-    if padding is not None:
-        call = padding.encode() + b"(" + body + b");"
+    if callback is not None:
+        call = callback.encode() + b"(" + body + b");"
         return Response(call, media_type="text/javascript")
     response = Response(body)
     response.headers["content-type"] = "application/json"
@@ -59,12 +58,12 @@ def answer_json(request: Request, value: Any) -> Response:
 
 
 def not_found() -> Response:
-    """The 404 of libprocess."""
+    """Return the 404 response of libprocess."""
     return answer(404, "404 Not Found.")
 
 
 def only_post(request: Request) -> Response:
-    """The 405 of the API endpoints."""
+    """Return the 405 response of an endpoint that accepts only POST."""
     text = (
         f"405 Method Not Allowed. Expecting one of {{ 'POST' }}, but received '{request.method}'."
     )
@@ -72,7 +71,7 @@ def only_post(request: Request) -> Response:
 
 
 class EventStream(Response):
-    """An answer without end: what is sent goes out as RecordIO, one record per chunk."""
+    """A streaming response that sends events as RecordIO, one record per chunk."""
 
     def __init__(self, headers: dict[str, str] | None = None) -> None:
         super().__init__(None, 200, headers)
@@ -80,17 +79,17 @@ class EventStream(Response):
         del self.headers["content-length"]
         self.headers["content-type"] = "application/json"
         self.closed = False
-        """Whether either side is gone."""
+        """Whether either side has closed the stream."""
         self.on_end: Callable[[], None] | None = None
-        """Called when the other side is."""
-        self._waiting: deque[bytes] = deque()
+        """The callback for a disconnect by the client."""
+        self._pending_records: deque[bytes] = deque()
         self._wake = asyncio.Event()
-        self._cut = False
+        self._disconnected = False
 
     def send(self, event: Json) -> None:
         """Send one event; after the end it is dropped."""
         if not self.closed:
-            self._waiting.append(json_text.encode(to_json(event)))
+            self._pending_records.append(json_text.encode(to_json(event)))
             self._wake.set()
 
     def close(self) -> None:
@@ -99,17 +98,17 @@ class EventStream(Response):
         self._wake.set()
 
     async def __call__(self, _scope: Message, receive: Receive, send: Send) -> None:
-        """Speak ASGI until closed or until the other side is gone."""
+        """Send the events over ASGI until the stream is closed or the client disconnects."""
         head = {"type": "http.response.start", "status": 200, "headers": self.raw_headers}
         await send(head)
-        watcher = asyncio.create_task(self._watch(receive))
+        watcher = asyncio.create_task(self._wait_for_disconnect(receive))
         try:
-            while not self._cut:
+            while not self._disconnected:
                 self._wake.clear()
-                while self._waiting and not self._cut:
-                    chunk = {"body": self._waiting.popleft(), "more_body": True}
+                while self._pending_records and not self._disconnected:
+                    chunk = {"body": self._pending_records.popleft(), "more_body": True}
                     await send({"type": "http.response.body", **chunk})
-                if self.closed and not self._cut and not self._waiting:
+                if self.closed and not self._disconnected and not self._pending_records:
                     await send({"type": "http.response.body", "body": b"", "more_body": False})
                     break
                 await self._wake.wait()
@@ -117,18 +116,18 @@ class EventStream(Response):
             self.closed = True
             watcher.cancel()
 
-    async def _watch(self, receive: Receive) -> None:
+    async def _wait_for_disconnect(self, receive: Receive) -> None:
         while (await receive())["type"] != "http.disconnect":
             pass
-        told = self.closed
-        self.closed = self._cut = True
+        already_closed = self.closed
+        self.closed = self._disconnected = True
         self._wake.set()
-        if not told and self.on_end is not None:
+        if not already_closed and self.on_end is not None:
             self.on_end()
 
 
 class Endpoints:
-    """The ASGI application of one daemon: exact paths, an optional prefix, and a gate."""
+    """The ASGI application of one daemon.  It routes exact paths, with an optional prefix."""
 
     def __init__(self, prefix: str) -> None:
         self.prefix = prefix
@@ -137,35 +136,35 @@ class Endpoints:
         self.gate = asyncio.Event()
         self.gate.set()
         self.dead = False
-        """Whether the process that would answer is no more."""
+        """Whether the daemon has been killed."""
 
     def add(self, path: str, handler: Handler) -> None:
         """Serve this path, with and without the prefix."""
         self.handlers[path] = handler
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        """Answer one request; while the gate is shut nothing is answered."""
+        """Handle one request.  While the daemon is paused, the response is held back."""
         if scope["type"] != "http":
             return
         await self.gate.wait()
         if self.dead:
             return
 
-        async def gated(message: Message) -> None:
+        async def send_when_unpaused(message: Message) -> None:
             await self.gate.wait()
             await send(message)
 
         request = Request(scope, receive)
         path = scope["path"].removeprefix(self.prefix).rstrip("/") or "/"
         handler = self.handlers.get(path)
-        early = self.before(path, request)
-        if early is not None:
-            response = early
+        intercepted = self.before(path, request)
+        if intercepted is not None:
+            response = intercepted
         elif handler is None:
             response = not_found()
         else:
             response = await handler(request)
-        await response(scope, receive, gated)
+        await response(scope, receive, send_when_unpaused)
 
 
 class _Server(uvicorn.Server):
@@ -176,7 +175,7 @@ class _Server(uvicorn.Server):
 
 
 def bind(host: str, port: int) -> socket.socket:
-    """A listening socket; OSError names the address."""
+    """Return a listening socket.  Raises an OSError that names the address."""
     listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
@@ -190,7 +189,7 @@ def bind(host: str, port: int) -> socket.socket:
 
 
 class Listener:
-    """One address with one application; may be killed and opened again."""
+    """Serves one application at one address."""
 
     def __init__(self, host: str, port: int, application: Endpoints) -> None:
         self.host = host
@@ -224,18 +223,18 @@ class Listener:
 
     @property
     def listening(self) -> bool:
-        """Does it accept connections?"""
+        """Return whether the listener accepts connections."""
         return self._server is not None
 
     async def kill(self) -> None:
-        """Die as by SIGKILL: every connection is cut, new ones are refused."""
+        """Act as if killed by SIGKILL: cut every connection, and refuse new ones."""
         server, serving = self._server, self._serving
         if server is None or serving is None:
             return
         self._server = self._serving = None
         await stop_accepting(server)
-        for one in server.servers:
-            one.close()
+        for socket_server in server.servers:
+            socket_server.close()
         cut_connections(server)
         self.application.dead = True
         self.application.gate.set()

@@ -1,8 +1,8 @@
-"""Apache Mesos itself, on this machine: for tests, and for what a newcomer tries.
+"""Runs Apache Mesos itself on this machine, for tests and for trying the project out.
 
-All of Mesos 1.11.0 is in one library (`make mesos` fetches it), and any number of masters and
-agents run out of it, each a process with an address and a folder of its own.  Not in it: masters
-that contend in ZooKeeper, TLS and Docker.  Images need another launcher than the one here.
+One library contains all of Mesos 1.11.0, and `make mesos` fetches it.  Each master and agent is a
+process that loads it, with its own address and folder.  It supports neither master election in
+ZooKeeper, nor TLS, nor Docker.  Container images would need a different launcher.
 
     mesos = ApacheMesos(Path(".cache/mesos"), work_dir, "127.0.0.1:5050")
     mesos.add_agent("127.0.0.11:5051", {"attributes": "rack:r1"})

@@ -1,9 +1,10 @@
-"""A program: `mesos-containerizer launch`, with which an agent starts every container.
+"""The `mesos-containerizer launch` program, with which an agent starts every container.
 
-Does what Mesos' own does for the posix launcher: waits for the agent's word, runs the command as
-the user, in the directory and with the environment that it is told, passes signals on, and notes
-how the command ended, for an agent that was not there then.  An executor's start is in the path of
-every repair, so little is imported.
+It does what Mesos' own program does for the posix launcher.  It waits for the agent's go-ahead,
+runs the command with the requested user, directory and environment, and forwards signals.  It saves
+the wait status, in case the agent is down when the command exits.
+
+An executor's start-up time delays every repair, so this file imports little.
 """
 
 import contextlib
@@ -16,30 +17,33 @@ from typing import Any
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 KNOWN = {"command", "environment", "working_directory", "user", "supplementary_groups"}
-"""What this can do of all that an agent may ask for (ContainerLaunchInfo)."""
+"""The fields of ContainerLaunchInfo that this program supports."""
 ROOT = "ETCD_MESOS_CONTAINER_ROOT"
-"""A variable for an agent's `--executor_environment_variables`: the folder that is / for what it
-starts.  If the agent's work directory is not in it, containers see of that no more than those with
-an image of their own: their sandbox, at another path."""
+"""The variable that sets the containers' root, in an agent's `--executor_environment_variables`.
+
+If the agent's work directory is outside that root, a container sees only its own sandbox, mounted
+at SANDBOX, as a container with an image does.
+"""
 SANDBOX = "/mnt/mesos/sandbox"
-"""That path, unless an agent has another `--sandbox_directory`."""
+"""The sandbox's path inside such a container: the default of the agent's `--sandbox_directory`."""
 CLONE_NEWNS, MS_BIND, MS_REC, MS_PRIVATE = 0x20000, 0x1000, 0x4000, 0x40000
 
 
 def main() -> None:
-    asked = os.environ
-    info = json.loads(asked["MESOS_CONTAINERIZER_LAUNCH_INFO"])
-    if "MESOS_CONTAINERIZER_PIPE_READ" in asked:
-        os.close(int(asked["MESOS_CONTAINERIZER_PIPE_WRITE"]))
-        # Nothing comes if the agent ends, or gives the container up before it began.
-        if not os.read(int(asked["MESOS_CONTAINERIZER_PIPE_READ"]), 1):
+    """Run the container's command in a child process, and exit in the same way as the child."""
+    environ = os.environ
+    info = json.loads(environ["MESOS_CONTAINERIZER_LAUNCH_INFO"])
+    if "MESOS_CONTAINERIZER_PIPE_READ" in environ:
+        os.close(int(environ["MESOS_CONTAINERIZER_PIPE_WRITE"]))
+        # Wait for the agent's go-ahead.  EOF means that it exited or abandoned the container.
+        if not os.read(int(environ["MESOS_CONTAINERIZER_PIPE_READ"]), 1):
             sys.exit(1)
     if unknown := {name for name, value in info.items() if value} - KNOWN:
         sys.exit(
             f"Apache Mesos without its own containerizer does not support {', '.join(unknown)}"
         )
     status_file = None
-    if runtime := asked.get("MESOS_CONTAINERIZER_RUNTIME_DIRECTORY"):
+    if runtime := environ.get("MESOS_CONTAINERIZER_RUNTIME_DIRECTORY"):
         status_file = os.open(f"{runtime}/status", os.O_WRONLY | os.O_CREAT, 0o600)
     child = os.fork()
     if child == 0:
@@ -56,24 +60,24 @@ def main() -> None:
         os.write(status_file, str(status).encode())
         os.close(status_file)
     if os.WIFSIGNALED(status):
-        killer = os.WTERMSIG(status)
-        if killer != signal.SIGKILL:
-            signal.signal(killer, signal.SIG_DFL)
-        os.kill(os.getpid(), killer)
+        fatal_signal = os.WTERMSIG(status)
+        if fatal_signal != signal.SIGKILL:
+            signal.signal(fatal_signal, signal.SIG_DFL)
+        os.kill(os.getpid(), fatal_signal)
     sys.exit(os.waitstatus_to_exitcode(status))
 
 
 def become(info: dict[str, Any]) -> None:
-    """Turn this process into the command; comes back only by an OSError."""
+    """Set up the container, and replace this process with its command.  Never returns normally."""
     for inherited in map(int, os.listdir("/proc/self/fd")):
         if inherited > 2:
-            # That of the listing itself is closed already.
+            # The descriptor that listdir used is already closed.
             with contextlib.suppress(OSError):
                 os.close(inherited)
     variables = {"PATH": DEFAULT_PATH}
     for variable in info.get("environment", {}).get("variables", []):
         variables[variable["name"]] = variable.get("value", "")
-    # An agent of the driver's "local" leaves its own to the containers.
+    # An agent in the driver's "local" mode passes its own stdin, stdout and stderr to containers.
     redirect(0, "/dev/null", os.O_RDONLY)
     for descriptor, name in ((1, "stdout"), (2, "stderr")):
         path = os.path.join(variables["MESOS_SANDBOX"], name)
@@ -101,23 +105,25 @@ def become(info: dict[str, Any]) -> None:
 
 
 def enter(root: str, sandbox: str = "") -> None:
-    """Make it /, with a /proc that only this container sees.  The working directory stays, or is
-    the `sandbox` from outside."""
+    """Make `root` the root directory, with a /proc that only this container sees.
+
+    If `sandbox` is set, mount that outside folder at SANDBOX, and make it the working directory.
+    """
     import ctypes
 
     libc = ctypes.CDLL(None, use_errno=True)
 
-    def done(status: int) -> None:
+    def check(status: int) -> None:
         if status:
             raise OSError(ctypes.get_errno(), f"cannot change the root directory to {root}")
 
-    done(libc.unshare(CLONE_NEWNS))
-    done(libc.mount(None, b"/", None, MS_REC | MS_PRIVATE, None))
-    done(libc.mount(b"proc", f"{root}/proc".encode(), b"proc", 0, None))
+    check(libc.unshare(CLONE_NEWNS))
+    check(libc.mount(None, b"/", None, MS_REC | MS_PRIVATE, None))
+    check(libc.mount(b"proc", f"{root}/proc".encode(), b"proc", 0, None))
     if sandbox:
-        inside = f"{root}{SANDBOX}"
-        os.makedirs(inside, exist_ok=True)
-        done(libc.mount(sandbox.encode(), inside.encode(), None, MS_BIND, None))
+        mount_point = f"{root}{SANDBOX}"
+        os.makedirs(mount_point, exist_ok=True)
+        check(libc.mount(sandbox.encode(), mount_point.encode(), None, MS_BIND, None))
     os.chroot(root)
     if sandbox:
         os.chdir(SANDBOX)

@@ -1,4 +1,4 @@
-"""What the control API does to a real Mesos: signals to its processes, for tests and demos."""
+"""The control API's actions on Apache Mesos, which signal its processes for tests and demos."""
 
 from __future__ import annotations
 
@@ -23,153 +23,154 @@ from etcdmesos.local_mesos.options import PORTS_PER_AGENT, Options
 
 Json = dict[str, Any]
 
-_ANSWER_SECONDS = 2.0
+_HTTP_TIMEOUT_SECONDS = 2.0
 
 
 class Control:
-    """The control listener of one master and its agents; does one thing after the other."""
+    """The control listener of one master and its agents."""
 
     def __init__(self, mesos: ApacheMesos, contenders: Contenders | None, port: int) -> None:
         self._mesos = mesos
         self._contenders = contenders
         self._agents = {agent.folder.name: agent for agent in mesos.agents}
-        self._still: dict[str, str] = {}
-        """What is said of agents whose processes were stopped: cut or paused."""
-        self._ids: dict[str, str] = {}
-        """Agent ids by host name, as the master had them last."""
+        self._stopped_states: dict[str, str] = {}
+        """The reported state of each agent that got SIGSTOP: "cut" or "paused"."""
+        self._agent_ids: dict[str, str] = {}
+        """The agent IDs by host name, as the master last reported them."""
         actions = {
-            "/agent/lose": self._lose,
-            "/agent/return": self._return,
+            "/agent/lose": self._partition_agent,
+            "/agent/return": self._restore_agent,
             "/agent/pause": self._pause,
             "/agent/resume": self._resume,
             "/agent/kill": self._kill,
             "/agent/restart": self._restart,
-            "/agent/gone": self._gone,
+            "/agent/gone": self._kill_machine,
             "/master/failover": self._fail_over,
             "/master/pause": self._pause_master,
             "/master/resume": self._resume_master,
-            "/messages/drop": _refuse,
-            "/messages/delay": _refuse,
-            "/messages/clear": _refuse,
-            "/offers/rescind": _refuse,
+            "/messages/drop": _reject_unsupported,
+            "/messages/delay": _reject_unsupported,
+            "/messages/clear": _reject_unsupported,
+            "/offers/rescind": _reject_unsupported,
         }
         self._server = ControlServer(port, self._overview, actions)
         self.start, self.stop = self._server.start, self._server.stop
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """Return the port of the control API."""
         return self._server.port
 
     async def _overview(self) -> Json:
         registered = await self.registered()
-        shown = [await self._shown(name, registered) for name in self._agents]
+        agents = [await self._agent_status(name, registered) for name in self._agents]
         master = {"address": self._mesos.master.address, "id": await self._master_id()}
-        return {"master": master, "agents": shown, "messages": []}
+        return {"master": master, "agents": agents, "messages": []}
 
     async def registered(self) -> set[str]:
-        """The host names of agents that the master knows and reaches."""
-        answer = await _get(self._mesos.master.address, "/slaves") or {}
-        known = [*answer.get("slaves", []), *answer.get("recovered_slaves", [])]
-        self._ids |= {one["hostname"]: one["id"] for one in known}
-        return {one["hostname"] for one in answer.get("slaves", []) if one["active"]}
+        """Return the host names of the master's active agents, and refresh the agent IDs."""
+        response = await _get_json(self._mesos.master.address, "/slaves") or {}
+        known = [*response.get("slaves", []), *response.get("recovered_slaves", [])]
+        self._agent_ids |= {agent["hostname"]: agent["id"] for agent in known}
+        return {agent["hostname"] for agent in response.get("slaves", []) if agent["active"]}
 
     async def _master_id(self) -> str:
-        state = await _get(self._mesos.master.address, "/state") or {}
+        state = await _get_json(self._mesos.master.address, "/state") or {}
         return str(state.get("id", ""))
 
-    async def _shown(self, name: str, registered: set[str]) -> Json:
+    async def _agent_status(self, name: str, registered: set[str]) -> Json:
         agent = self._agents[name]
         host, port = agent.address.split(":")
         return {
             "agent": name,
             "host": host,
             "port": int(port),
-            "id": self._ids.get(host, ""),
-            "state": await self._state(name),
+            "id": self._agent_ids.get(host, ""),
+            "state": await self._agent_state(name),
             "registered": host in registered,
         }
 
-    async def _state(self, name: str) -> str:
+    async def _agent_state(self, name: str) -> str:
         agent = self._agents[name]
         if not agent.running:
             return "down"
-        if name in self._still:
-            return self._still[name]
-        return "up" if await _get(agent.address, "/state") is not None else "recovering"
+        if name in self._stopped_states:
+            return self._stopped_states[name]
+        return "up" if await _get_json(agent.address, "/state") is not None else "recovering"
 
-    async def _meant(self, body: Json) -> tuple[str, Agent]:
-        """The agent meant, by name (`agent1`), host, host:port or agent id."""
-        known = {}
+    async def _requested_agent(self, body: Json) -> tuple[str, Agent]:
+        """Return the name and the agent that `body` selects by name, host, host:port or ID."""
+        aliases = {}
         for name, agent in self._agents.items():
             host = agent.address.split(":")[0]
-            known[name] = {name, host, agent.address, self._ids.get(host, "")} - {""}
-        name = agent_meant(body, known)
+            aliases[name] = {name, host, agent.address, self._agent_ids.get(host, "")} - {""}
+        name = agent_meant(body, aliases)
         return name, self._agents[name]
 
-    async def _done(self, name: str) -> Json:
-        return await self._shown(name, await self.registered())
+    async def _fresh_agent_status(self, name: str) -> Json:
+        return await self._agent_status(name, await self.registered())
 
-    async def _lose(self, body: Json) -> Json:
-        """Its process stands still: to the master that is what a cut network is."""
-        name, agent = await self._meant(body)
+    async def _partition_agent(self, body: Json) -> Json:
+        """Pause the agent's process, which looks like a network partition to the master."""
+        name, agent = await self._requested_agent(body)
         if agent.running:
             agent.pause()
-            self._still[name] = "cut"
-        return await self._done(name)
+            self._stopped_states[name] = "cut"
+        return await self._fresh_agent_status(name)
 
-    async def _return(self, body: Json) -> Json:
-        """Whatever was done to it, undo it."""
-        name, agent = await self._meant(body)
-        if self._still.pop(name, ""):
+    async def _restore_agent(self, body: Json) -> Json:
+        """Undo any fault on the agent: resume its process, or start it."""
+        name, agent = await self._requested_agent(body)
+        if self._stopped_states.pop(name, ""):
             agent.resume()
         if not agent.running:
             await asyncio.to_thread(agent.start)
-        return await self._done(name)
+        return await self._fresh_agent_status(name)
 
     async def _pause(self, body: Json) -> Json:
-        name, agent = await self._running(body)
+        name, agent = await self._running_agent(body)
         agent.pause()
-        self._still[name] = "paused"
-        return await self._done(name)
+        self._stopped_states[name] = "paused"
+        return await self._fresh_agent_status(name)
 
     async def _resume(self, body: Json) -> Json:
-        name, agent = await self._running(body)
+        name, agent = await self._running_agent(body)
         agent.resume()
-        self._still.pop(name, None)
-        return await self._done(name)
+        self._stopped_states.pop(name, None)
+        return await self._fresh_agent_status(name)
 
-    async def _running(self, body: Json) -> tuple[str, Agent]:
-        name, agent = await self._meant(body)
+    async def _running_agent(self, body: Json) -> tuple[str, Agent]:
+        name, agent = await self._requested_agent(body)
         if not agent.running:
             raise Refused(400, f"{name} is down")
         return name, agent
 
     async def _kill(self, body: Json) -> Json:
-        name, agent = await self._meant(body)
+        name, agent = await self._requested_agent(body)
         await asyncio.to_thread(agent.kill)
-        self._still.pop(name, None)
-        return await self._done(name)
+        self._stopped_states.pop(name, None)
+        return await self._fresh_agent_status(name)
 
     async def _restart(self, body: Json) -> Json:
-        name, agent = await self._meant(body)
+        name, agent = await self._requested_agent(body)
         await asyncio.to_thread(agent.restart)
-        self._still.pop(name, None)
-        return await self._done(name)
+        self._stopped_states.pop(name, None)
+        return await self._fresh_agent_status(name)
 
-    async def _gone(self, body: Json) -> Json:
-        """The machine dies, with all that runs on it."""
-        name, agent = await self._meant(body)
+    async def _kill_machine(self, body: Json) -> Json:
+        """Kill the agent and all its containers, as if the machine had died."""
+        name, agent = await self._requested_agent(body)
         await asyncio.to_thread(agent.kill)
-        self._still.pop(name, None)
+        self._stopped_states.pop(name, None)
         await asyncio.to_thread(process_tree.kill, set(), (f"{agent.folder}{os.sep}",))
-        return await self._done(name)
+        return await self._fresh_agent_status(name)
 
     async def _fail_over(self, body: Json) -> Json:
-        """A new master at the same address, which remembers its agents and nothing else.
+        """Restart the master at the same address.  It keeps only its registry of agents.
 
-        It is away for `down` seconds, and agents are told of it `agents_after` it answers.  Its
-        znode, if there is one, stays for `session` seconds.  How long it recovers is its affair.
+        Its znode, if any, stays for `session` seconds.  It is then down for `down` seconds.  It is
+        announced to the agents `agents_after` seconds after it is healthy.  Its recovery time
+        cannot be set.
         """
         session, down = seconds(body, "session", 0.0), seconds(body, "down", 0.0)
         agents_after = seconds(body, "agents_after", 0.2)
@@ -194,23 +195,23 @@ class Control:
         return {"state": "up"}
 
 
-async def _refuse(_body: Json) -> Json:
+async def _reject_unsupported(_body: Json) -> Json:
     raise Refused(400, "only the embedded Mesos can do that: start it with -mesos=embedded")
 
 
-async def _get(address: str, path: str) -> Json | None:
-    """The JSON there; None while there is none."""
-    return await asyncio.to_thread(_asked, address, path)
+async def _get_json(address: str, path: str) -> Json | None:
+    """GET a JSON document.  Return None if the request fails."""
+    return await asyncio.to_thread(_get_json_blocking, address, path)
 
 
-def _asked(address: str, path: str) -> Json | None:
-    connection = http.client.HTTPConnection(address, timeout=_ANSWER_SECONDS)
+def _get_json_blocking(address: str, path: str) -> Json | None:
+    connection = http.client.HTTPConnection(address, timeout=_HTTP_TIMEOUT_SECONDS)
     try:
         connection.request("GET", path)
-        answer = connection.getresponse()
-        text = answer.read().decode(errors="replace")  # Mesos passes on any bytes in attributes
-        found: Json | None = json.loads(text) if answer.status == 200 else None
-        return found
+        response = connection.getresponse()
+        text = response.read().decode(errors="replace")  # Mesos passes on any bytes in attributes
+        body: Json | None = json.loads(text) if response.status == 200 else None
+        return body
     except (OSError, http.client.HTTPException, ValueError):
         return None
     finally:
@@ -220,27 +221,26 @@ def _asked(address: str, path: str) -> Json | None:
 # The options of a local Mesos as flags of mesos-master and mesos-agent.
 
 
-_LEAST_PING = 1.0
-"""Seconds."""
+_MIN_PING_TIMEOUT_SECONDS = 1.0
 
 
 def of_master(options: Options) -> dict[str, str]:
-    """It remembers its agents, as in production: what follows a fail-over depends on that."""
-    # Mesos takes no shorter one; fewer of them come to the same time.
-    ping = max(_LEAST_PING, options.ping_timeout)
-    pings = math.ceil(options.ping_timeout * options.ping_timeouts_max / ping)
+    """Return mesos-master's flags.  The registry persists, so failover works as in production."""
+    # Mesos rejects a shorter ping timeout.  Allow fewer missed pings, to keep the total time.
+    ping_timeout = max(_MIN_PING_TIMEOUT_SECONDS, options.ping_timeout)
+    max_missed_pings = math.ceil(options.ping_timeout * options.ping_timeouts_max / ping_timeout)
     flags = {
         "registry": "replicated_log",
         "allocation_interval": duration(options.allocation_interval),
-        "agent_ping_timeout": duration(ping),
-        "max_agent_ping_timeouts": str(pings),
+        "agent_ping_timeout": duration(ping_timeout),
+        "max_agent_ping_timeouts": str(max_missed_pings),
         "agent_reregister_timeout": duration(options.reregister_timeout),
     }
-    return flags | _domain(options, 1)
+    return flags | _domain_flag(options, 1)
 
 
 def of_agent(options: Options, number: int) -> dict[str, str]:
-    """Of the agent with this number, counted from 1."""
+    """Return mesos-agent's flags for the agent with this number, counted from 1."""
     first = options.first_port + (number - 1) * PORTS_PER_AGENT
     flags = {
         "resources": f"cpus:{options.cpus};mem:{options.mem};disk:{options.disk};"
@@ -254,10 +254,10 @@ def of_agent(options: Options, number: int) -> dict[str, str]:
     if options.attributes:
         text = options.attributes[(number - 1) % len(options.attributes)]
         flags["attributes"] = text.replace("%n", str(number))
-    return flags | _domain(options, number)
+    return flags | _domain_flag(options, number)
 
 
-def _domain(options: Options, number: int) -> dict[str, str]:
+def _domain_flag(options: Options, number: int) -> dict[str, str]:
     domain = options.domain(number)
     return {} if domain is None else {"domain": json.dumps(domain)}
 
@@ -267,7 +267,7 @@ def _domain(options: Options, number: int) -> dict[str, str]:
 
 HOST = "127.0.0.1"
 VERSION = "1.11.0"
-_POLL = 0.02
+_POLL_SECONDS = 0.02
 
 
 @contextlib.contextmanager
@@ -305,31 +305,31 @@ class LocalMesos:
 
     @property
     def master(self) -> str:
-        """host:port of the master."""
+        """Return the master's host:port."""
         return self._apache.master.address
 
     @property
     def agents(self) -> dict[str, str]:
-        """host:port of each agent by name."""
+        """Return each agent's host:port, by name."""
         return {agent.folder.name: agent.address for agent in self._apache.agents}
 
     @property
     def control(self) -> str:
-        """The URL of the control API."""
+        """Return the URL of the control API."""
         return f"http://{HOST}:{self._control.port}"
 
     async def start(self) -> None:
-        """Returns when all agents are registered."""
+        """Start Mesos and the control API, and wait until all agents have registered."""
         async with self._starting:
             await asyncio.to_thread(self._apache.start)
             await self._control.start()
             if self._contenders is not None:
                 await self._contenders.start(int(self.master.split(":")[1]))
             while len(await self._control.registered()) < len(self.agents):
-                await asyncio.sleep(_POLL)
+                await asyncio.sleep(_POLL_SECONDS)
 
     async def stop(self) -> None:
-        """No process and no port is left."""
+        """Stop all processes, and release all ports."""
         async with self._starting:
             await self._control.stop()
             if self._contenders is not None:

@@ -1,16 +1,16 @@
-"""A program: a master of Apache Mesos, or an agent of it, until it is ended.
+"""A program that runs an Apache Mesos master or agent.
 
     python3 -IS daemon.py libmesos.so master
     python3 -IS daemon.py libmesos.so agent       leading masters as IP:PORT on standard input
 
-The address is in LIBPROCESS_IP and LIBPROCESS_PORT, flags are MESOS_<FLAG>, all as with Mesos' own
-programs.  An agent is told of masters as it would be by ZooKeeper: whenever one begins to lead.
-When standard input ends, so does the program.
+As for Mesos' own programs, LIBPROCESS_IP and LIBPROCESS_PORT set the address, and MESOS_<FLAG> sets
+a flag.  Standard input replaces ZooKeeper: an agent reads one line whenever a master becomes the
+leader.  The program exits when standard input closes.
 
-`libmesos.so` is a binding for schedulers in Python 2, into which all of Mesos was linked.  Its
-driver starts a whole cluster in the process when it is made for the master "local": with no agent
-that is a master, with one it is an agent beside a master that nobody uses.  Nothing of Python's
-half of the binding is needed; ctypes calls the C++ below it, by its mangled names.
+`libmesos.so` is a Python 2 scheduler binding that has all of Mesos linked in.  If its driver is
+created for the master "local", it starts a whole cluster in the process.  With no agents, that
+gives a master.  With one, it gives an agent and an unused master.  The binding's Python half is not
+needed, because ctypes calls the C++ functions by their mangled names.
 """
 
 import ctypes
@@ -45,10 +45,10 @@ def string(text: str) -> String:
 
 
 class Detector:
-    """Tells the agent in this process who leads, in place of the master beside it.
+    """Points the agent in this process at the real leader, instead of the unused local master.
 
-    That one appoints itself when the agent starts.  The function it calls for that is overwritten
-    with a jump to `_started`.
+    The local master is appointed when the agent starts.  The C++ function that does so is
+    overwritten with a jump to `_capture_detector`.
     """
 
     def __init__(self, mesos: ctypes.CDLL) -> None:
@@ -58,7 +58,7 @@ class Detector:
         self._appoint = mesos[f"{APPOINT}RKN7process4UPIDE"]
         self._appoint.restype = None
         self._appoint.argtypes = (c_void_p, c_void_p)
-        self._callback = ctypes.CFUNCTYPE(None, c_void_p, c_void_p)(self._started)
+        self._callback = ctypes.CFUNCTYPE(None, c_void_p, c_void_p)(self._capture_detector)
         replaced = ctypes.cast(mesos[f"{APPOINT}RK6OptionINS_10MasterInfoEE"], c_void_p).value
         target = ctypes.cast(self._callback, c_void_p).value
         assert replaced is not None
@@ -70,12 +70,12 @@ class Detector:
             sys.exit("this kernel forbids self-modifying code: use the embedded Mesos")
         ctypes.memmove(replaced, jump, len(jump))
 
-    def _started(self, detector: int, _master_beside: int) -> None:
+    def _capture_detector(self, detector: int, _local_master: int) -> None:
         self._detector = detector
         self.appoint(self._master)
 
     def appoint(self, master: str) -> None:
-        """From now on the master at this IP:PORT leads, perhaps again."""
+        """Tell the agent that the master at this IP:PORT leads, even if it led before."""
         self._master = master
         if self._detector is not None and master:
             address = create_string_buffer(1024)
@@ -86,24 +86,26 @@ class Detector:
 
 
 def start(mesos: ctypes.CDLL, actor: str) -> None:
-    """Start what the environment says; `actor` is who answers /api/v1."""
-    none, root = Option(NONE), Option(SOME, string(actor))
+    """Start the daemons that the environment configures.  `actor` serves /api/v1."""
+    none = Option(NONE)
+    root = Option(SOME, string(actor))
     mesos[f"_ZN7process10initializeERK6OptionI{STRING}ES9_S9_"](
         byref(root), byref(none), byref(none)
     )
     framework, scheduler, driver = (create_string_buffer(1 << 16) for _ in range(3))
     mesos._ZN5mesos13FrameworkInfoC1Ev(framework)
     new_driver = f"_ZN5mesos20MesosSchedulerDriverC1EPNS_9SchedulerERKNS_13FrameworkInfoERK{STRING}"
-    # It must stay where it is; it is never started, as a scheduler would.
-    _kept.append((framework, scheduler, driver))
+    # The C++ objects live in these buffers, so they must not be freed.  Constructing the driver
+    # starts the cluster.  The driver itself is never started.
+    _keep_alive.append((framework, scheduler, driver))
     mesos[new_driver](driver, scheduler, framework, byref(string("local")))
 
 
-_kept: list[object] = []
+_keep_alive: list[object] = []
 
 
 def main() -> None:
-    # Of the libraries beside libmesos.so the loader knows by now; executors are not to have them.
+    # The loader has already read this path, and executors must not inherit it.
     os.environ.pop("LD_LIBRARY_PATH", None)
     library, role = sys.argv[1:]
     mesos = ctypes.CDLL(library, mode=ctypes.RTLD_GLOBAL | os.RTLD_LAZY)
@@ -116,7 +118,7 @@ def main() -> None:
     else:
         start(mesos, "master")
         sys.stdin.read()
-    # Not by way of Mesos' destructors, which nobody ever runs.
+    # Skip Mesos' destructors, which its own daemons never run either.
     os._exit(0)
 
 

@@ -1,4 +1,4 @@
-"""One master or agent as a process of its own: started, killed, paused, started again."""
+"""Starts, kills, pauses and restarts the processes of Apache Mesos masters and agents."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from etcdmesos.local_mesos.apache.containerizer import DEFAULT_PATH
 from etcdmesos.local_mesos.process_tree import Watchdog
 
 PATIENCE = 60.0
-"""Seconds that one may take to answer: long, because on a busy machine that is what it takes."""
-_POLL = 0.01
+"""The timeout is long because a daemon starts slowly on a busy machine."""
+_POLL_SECONDS = 0.01
 
 
 class Daemon:
-    """`mesos-master`, on a folder and an address (IP:PORT) that it keeps through every restart.
+    """A `mesos-master` process, which keeps its folder and address (IP:PORT) across restarts.
 
-    Port 0 becomes a free one when the address is taken.  `flags` and `environment` may be changed
-    while it does not run.
+    Port 0 becomes a free port when the address is reserved.  You may change `flags` and
+    `environment` while the process is not running.
     """
 
     role = "master"
-    _health = ("POST", "/api/v1", '{"type": "GET_HEALTH"}')
-    """What answers 200 once it takes schedulers: `/health` does so while it still recovers."""
+    _health_request = ("POST", "/api/v1", '{"type": "GET_HEALTH"}')
+    """A request that succeeds once schedulers are accepted.  `/health` succeeds during recovery."""
 
     def __init__(
         self, library: Path, program: Path, folder: Path, address: str, flags: Mapping[str, str]
@@ -44,18 +44,18 @@ class Daemon:
         self.flags = dict(flags)
         self.environment = {"PATH": DEFAULT_PATH, "LD_LIBRARY_PATH": str(library)}
         self.process: subprocess.Popen[bytes] | None = None
-        self._taken: socket.socket | None = None
+        self._reserving_socket: socket.socket | None = None
         self._command = [
             *(sys.executable, "-IS", str(program), str(library / "libmesos.so"), self.role)
         ]
 
     def start(self) -> None:
-        """Returns when it answers.  Raises OSError."""
+        """Start the process, and wait until it is healthy.  Raises OSError."""
         self.launch()
         self.wait()
 
     def launch(self) -> None:
-        """Returns before it answers.  Raises OSError when its address can't be had."""
+        """Start the process without waiting.  Raises OSError if its address is unavailable."""
         self.folder.mkdir(parents=True, exist_ok=True)
         self.take_address()
         host, port = self.address.split(":")
@@ -69,38 +69,38 @@ class Daemon:
                 stdout=log,
                 stderr=log,
                 cwd=self.folder,
-                # Ctrl-C is for whoever started us, to end things in order.
+                # Ctrl-C must reach only the parent process, which then stops the daemons in order.
                 start_new_session=True,
             )
 
     def take_address(self) -> None:
-        """Keep others from it, also while this does not run.  Raises OSError if it can't be had."""
-        if self._taken is not None:
+        """Bind the address, to keep it while the daemon is down.  Raises OSError if that fails."""
+        if self._reserving_socket is not None:
             return
         host, port = self.address.split(":")
-        self._taken = socket.socket()
-        # With this, a socket that does not listen is not in the way of Mesos', which has it, too.
-        self._taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self._reserving_socket = socket.socket()
+        # Mesos can still bind the address: both sockets set this, and this one never listens.
+        self._reserving_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            self._taken.bind((host, int(port)))
+            self._reserving_socket.bind((host, int(port)))
         except OSError as error:
             self.close()
             raise OSError(f"Mesos can't listen on {self.address}: {error.strerror}") from None
-        self.address = f"{host}:{self._taken.getsockname()[1]}"
+        self.address = f"{host}:{self._reserving_socket.getsockname()[1]}"
 
     def wait(self) -> None:
-        """Until it answers.  Raises OSError when it ends or takes too long."""
+        """Wait until the daemon is healthy.  Raises OSError if it exits or times out."""
         deadline = time.monotonic() + PATIENCE
-        while not self._answers():
+        while not self._is_healthy():
             if not self.running or time.monotonic() > deadline:
                 last = (self.log().splitlines() or ["its log is empty"])[-1]
                 raise OSError(f"the Mesos {self.role} at {self.address} does not answer: {last}")
-            time.sleep(_POLL)
+            time.sleep(_POLL_SECONDS)
 
-    def _answers(self) -> bool:
+    def _is_healthy(self) -> bool:
         connection = http.client.HTTPConnection(self.address, timeout=PATIENCE)
         try:
-            connection.request(*self._health, {"Content-Type": "application/json"})
+            connection.request(*self._health_request, {"Content-Type": "application/json"})
             return connection.getresponse().status == 200
         except (OSError, http.client.HTTPException):
             return False
@@ -108,7 +108,7 @@ class Daemon:
             connection.close()
 
     def kill(self) -> None:
-        """kill -9.  Its folder stays, and an agent's executors live on."""
+        """Send SIGKILL.  The folder stays, and an agent's executors keep running."""
         if self.process is not None:
             self.process.kill()
             # Closes its standard input, too.
@@ -117,60 +117,60 @@ class Daemon:
             self.process = None
 
     def close(self) -> None:
-        """kill -9, and leave the address to others."""
+        """Kill the process, and release its address."""
         self.kill()
-        if self._taken is not None:
-            self._taken.close()
-            self._taken = None
+        if self._reserving_socket is not None:
+            self._reserving_socket.close()
+            self._reserving_socket = None
 
     def restart(self) -> None:
-        """kill -9, and start it again."""
+        """Kill the process, and start it again."""
         self.kill()
         self.start()
 
     def pause(self) -> None:
-        """It stands still; its connections stay open."""
+        """Send SIGSTOP.  The daemon's connections stay open."""
         assert self.process is not None
         self.process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """It goes on."""
+        """Send SIGCONT."""
         assert self.process is not None
         self.process.send_signal(signal.SIGCONT)
 
     @property
     def running(self) -> bool:
-        """Paused or not."""
+        """Return whether the process is alive, even if it is paused."""
         return self.process is not None and self.process.poll() is None
 
     def log(self) -> str:
-        """ "" before it was started."""
+        """Return the daemon's log, or "" if it was never started."""
         path = self.folder / "log"
         return path.read_text(errors="replace") if path.exists() else ""
 
 
 class Agent(Daemon):
-    """`mesos-agent`; masters are made known to it as by ZooKeeper."""
+    """A `mesos-agent` process.  `follow` announces the leading master, as ZooKeeper would."""
 
     role = "agent"
-    _health = ("GET", "/health", "")
+    _health_request = ("GET", "/health", "")
     leader = ""
-    """IP:PORT of the master that it is told of when it starts."""
+    """The IP:PORT of the master that the agent registers with when it starts."""
 
     def launch(self) -> None:
-        """Returns before it answers.  Raises OSError when its address can't be had."""
+        """Start the process without waiting.  Raises OSError if its address is unavailable."""
         super().launch()
         self.follow(self.leader)
 
     def follow(self, master: str) -> None:
-        """The master at this IP:PORT leads, perhaps again: register there.
+        """Make the agent register with the master at this IP:PORT, even if it did so before.
 
-        An agent that is not told of a restarted master finds out when pings stay away, after 75 s.
+        Without this call, an agent notices a restarted master only after 75 s without pings.
         """
         self.leader = master
         assert self.process is not None
         assert self.process.stdin is not None
-        # It may have ended by itself.
+        # The agent may have exited.
         with contextlib.suppress(BrokenPipeError):
             self.process.stdin.write(f"{master}\n".encode())
             self.process.stdin.flush()
@@ -185,30 +185,33 @@ _Kind = TypeVar("_Kind", bound=Daemon)
 
 
 class ApacheMesos:
-    """A master and its agents; what they started ends with them.  Nothing runs before `start`.
+    """A master and its agents.  Nothing runs before `start`, and `stop` also kills their tasks.
 
-    In the work directory are `programs/` (see LAUNCHER and `daemon.py`), `master/` with its log and
-    what it remembers, and `agent1/` and so on: each with its log, and its own work directory in
-    `agents/0/work`.
+    The work directory contains `programs/` (see LAUNCHER and `daemon.py`), `master/` with the
+    master's log and registry, and `agent1/` and so on.  Each agent's folder has its log, and its
+    own work directory in `agents/0/work`.
     """
 
     def __init__(
         self, library: Path, work_dir: Path, master: str, flags: Mapping[str, str] | None = None
     ) -> None:
-        """`library` is the folder with libmesos.so; `master` an IP:PORT; `flags` mesos-master's."""
+        """Configure a master at the IP:PORT `master`, with these mesos-master `flags`.
+
+        `library` is the folder that contains libmesos.so.
+        """
         self._library = library.resolve()
         self._work_dir = work_dir.resolve()
         self._programs = self._work_dir / "programs"
         self._watchdog: Watchdog | None = None
         defaults = {"num_slaves": "0", "registry": "in_memory"}
-        self.master = self._made(Daemon, "master", master, defaults | dict(flags or {}))
+        self.master = self._create_daemon(Daemon, "master", master, defaults | dict(flags or {}))
         self.agents: list[Agent] = []
 
     def add_agent(self, address: str, flags: Mapping[str, str] | None = None) -> Agent:
-        """One more agent, not started; `flags` are mesos-agent's."""
+        """Add an agent with these mesos-agent `flags`, without starting it."""
         defaults = {
             "num_slaves": "1",
-            # Of the master beside it, which nobody uses.
+            # This flag is for the unused master in the agent's process.
             "registry": "in_memory",
             "launcher_dir": str(self._programs),
             "launcher": "posix",
@@ -218,19 +221,21 @@ class ApacheMesos:
             "resources": "cpus:4;mem:4096;disk:8192;ports:[31000-31999]",
         }
         name = f"agent{len(self.agents) + 1}"
-        agent = self._made(Agent, name, address, defaults | dict(flags or {}))
+        agent = self._create_daemon(Agent, name, address, defaults | dict(flags or {}))
         agent.leader = self.master.address
         self.agents.append(agent)
         return agent
 
-    def _made(self, kind: type[_Kind], name: str, address: str, flags: dict[str, str]) -> _Kind:
+    def _create_daemon(
+        self, kind: type[_Kind], name: str, address: str, flags: dict[str, str]
+    ) -> _Kind:
         folder = self._work_dir / name
         hostname, _, _ = address.partition(":")
         flags = {"work_dir": str(folder), "hostname": hostname} | flags
         return kind(self._library, self._programs / "daemon.py", folder, address, flags)
 
     def start(self) -> None:
-        """Start all; returns when they answer.  Raises OSError."""
+        """Start the master and the agents, and wait until all are healthy.  Raises OSError."""
         self._programs.mkdir(parents=True, exist_ok=True)
         for name, program in LAUNCHER.items():
             text = f"#!{sys.executable} -IS\n{inspect.getsource(program)}"
@@ -240,28 +245,30 @@ class ApacheMesos:
         self._watchdog = Watchdog(str(self._work_dir))
         self.master.launch()
         for agent in self.agents:
-            # Its port may have been chosen only now.
+            # The master's port may have been chosen only now.
             agent.leader = self.master.address
             agent.launch()
-        for one in (self.master, *self.agents):
-            one.wait()
+        for server in (self.master, *self.agents):
+            server.wait()
 
     def restart_master(self) -> None:
-        """kill -9, if it runs, and a new one; returns when it answers and agents know of it."""
+        """Restart the master, wait until it is healthy, and announce it to the agents."""
         self.master.restart()
         self.tell_agents()
 
     def tell_agents(self) -> None:
-        """The master leads, as ZooKeeper would tell them after it was restarted.  Agents that know
-        it by `--master=host:port` alone come back after 75 s."""
+        """Tell the running agents that the master leads, as ZooKeeper would after a restart.
+
+        Agents that have only `--master=host:port` take 75 s to reregister.
+        """
         for agent in self.agents:
             if agent.running:
                 agent.follow(self.master.address)
 
     def stop(self) -> None:
-        """End everything: master, agents, executors, and what those started."""
-        for one in (*self.agents, self.master):
-            one.close()
+        """Kill the master, the agents, the executors and all their child processes."""
+        for server in (*self.agents, self.master):
+            server.close()
         process_tree.kill(set(), marks=(f"{self._work_dir}{os.sep}",))
         if self._watchdog is not None:
             self._watchdog.stop()

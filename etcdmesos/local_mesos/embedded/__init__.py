@@ -1,4 +1,4 @@
-"""The embedded Mesos: a development stand-in for Apache Mesos, honest about being one.
+"""The embedded Mesos: a stand-in for Apache Mesos, for development only.
 
 One master and N agents in one process that speak the v1 scheduler, executor and
 operator APIs (JSON over RecordIO) as Apache Mesos 1.11 does, run real executor
@@ -20,19 +20,19 @@ What it does not do
   a TASK_ERROR, DEFAULT executors never register; no checks or health checks of command
   tasks and no max_completion_time;
 - quota, weights, revocable resources, oversubscription, maintenance, inverse offers and
-  resource providers: of operations on resources there are RESERVE, UNRESERVE, CREATE and
-  DESTROY by schedulers, whose outcome is told once; ACCEPT_INVERSE_OFFERS,
+  resource providers: the only operations on resources are schedulers' RESERVE, UNRESERVE,
+  CREATE and DESTROY, and their status is sent once; ACCEPT_INVERSE_OFFERS,
   DECLINE_INVERSE_OFFERS, REQUEST, UPDATE_FRAMEWORK, ACKNOWLEDGE_OPERATION_STATUS and
   RECONCILE_OPERATIONS are answered 202 and do nothing;
-- a replicated registry: masters that contend in ZooKeeper (`zk`, `masters`) are all of one
-  process, which refuses a path where another one's are; without them a fail-over is a new
-  master at the same address;
-- memory across runs: started again on the same work directory it is a new cluster;
+- a replicated registry: masters that contend in ZooKeeper (`zk`, `masters`) all run in one
+  process, which refuses a path that another process's masters use; without ZooKeeper, a
+  failover starts a new master at the same address;
+- persistence across runs: a restart on the same work directory creates a new cluster;
 - the executor of a command task is not a process of its own: executor_pid is the
   command's, and the agent counts no overhead for it;
-- the web UI, /help, the writing half of the operator API but TEARDOWN, and in its readings the
-  offers and resources of frameworks, agents and roles (/state and /slaves have them);
-- /flags and /metrics/snapshot hold a choice of what Mesos shows.
+- the web UI, /help, and operator API writes other than TEARDOWN and MARK_AGENT_GONE; its reads omit
+  the offers and resources of frameworks, agents and roles (/state and /slaves have them);
+- /flags and /metrics/snapshot return only a subset of what Mesos returns.
 """
 
 from etcdmesos.local_mesos.embedded.mesos import EmbeddedMesos, running

@@ -1,4 +1,4 @@
-"""What an agent shows: /state, /containers, /monitor/statistics, /flags and the operator API."""
+"""An agent's read-only endpoints, such as /state, /containers, /flags and the operator API."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Json = dict[str, Any]
 
 
 class AgentEndpoints:
-    """The readable side of one agent."""
+    """Serves the read-only endpoints of one agent."""
 
     def __init__(self, agent: Agent, work_dir: str, master: str) -> None:
         self._agent = agent
@@ -63,19 +63,24 @@ class AgentEndpoints:
         return answer_json(request, {"flags": self.flags()})
 
     def flags(self) -> dict[str, str]:
-        """As if it had been started by hand."""
-        info, settings = self._disk.info, self._agent.settings
-        shown = resources.summary(resources.parse(info["resources"]))
+        """Return the flags of an equivalent mesos-agent."""
+        info = self._disk.info
+        settings = self._agent.settings
+        summary = resources.summary(resources.parse(info["resources"]))
         order = ("ports", "cpus", "mem", "disk")
-        amounts = [f"{name}:{_plain(shown[name])}" for name in order if shown.get(name)]
-        named = short_attributes(info.get("attributes", [])).items()
+        amounts = [
+            f"{name}:{_format_flag_value(summary[name])}" for name in order if summary.get(name)
+        ]
+        attributes = short_attributes(info.get("attributes", [])).items()
         return agent_flags(
             port=info["port"],
             host=info["hostname"],
             master=self._master,
             work_dir=self._work_dir,
             resources=";".join(amounts),
-            attributes=";".join(f"{name}:{_plain(value)}" for name, value in named),
+            attributes=";".join(
+                f"{name}:{_format_flag_value(value)}" for name, value in attributes
+            ),
             domain=json.dumps(info["domain"]) if "domain" in info else "",
             durations={
                 "executor_registration_timeout": settings.registration_timeout,
@@ -90,9 +95,11 @@ class AgentEndpoints:
         return answer_json(request, self.state())
 
     def state(self) -> Json:
-        """The agent's /state."""
-        disk, info = self._disk, self._disk.info
-        whole, used = disk.total, self._used()
+        """Return the body of the agent's /state."""
+        disk = self._disk
+        info = self._disk.info
+        total = disk.total
+        used = self._used_resources()
         return {
             **VERSION,
             "start_time": self._start_time,
@@ -100,9 +107,9 @@ class AgentEndpoints:
             "pid": disk.pid,
             "hostname": info["hostname"],
             "capabilities": CAPABILITIES,
-            "resources": resources.summary(whole),
-            **reservations(whole),
-            **reservations_full(whole),
+            "resources": resources.summary(total),
+            **reservations(total),
+            **reservations_full(total),
             "reserved_resources_allocated": by_role(used),
             "unreserved_resources_allocated": resources.summary(used.unreserved),
             "resource_providers": [],
@@ -110,43 +117,47 @@ class AgentEndpoints:
             **({"domain": info["domain"]} if "domain" in info else {}),
             "master_hostname": "localhost",
             "flags": self.flags(),
-            "frameworks": [self._framework(info) for info in disk.frameworks().values()],
+            "frameworks": [self._framework_json(info) for info in disk.frameworks().values()],
             "completed_frameworks": self._completed_frameworks(),
         }
 
-    def _used(self) -> Resources:
-        living = [one for one in self._disk.executors.values() if one.alive]
-        return resources.total(executor.amount() for executor in living)
+    def _used_resources(self) -> Resources:
+        active = [executor for executor in self._disk.executors.values() if executor.alive]
+        return resources.total(executor.amount() for executor in active)
 
-    def _framework(self, info: Json) -> Json:
+    def _framework_json(self, info: Json) -> Json:
         framework_id = info["id"]["value"]
-        mine = [e for e in self._disk.executors.values() if e.framework_id == framework_id]
-        done = [e for e in self._disk.ended if e.framework_id == framework_id]
-        return _framework_for_state(info, mine, done)
+        current = [e for e in self._disk.executors.values() if e.framework_id == framework_id]
+        completed = [e for e in self._disk.ended if e.framework_id == framework_id]
+        return _framework_for_state(info, current, completed)
 
     def _completed_frameworks(self) -> list[Json]:
-        living = self._disk.frameworks()
+        active = self._disk.frameworks()
         infos = {
             executor.framework_id: executor.framework_info
             for executor in self._disk.ended
-            if executor.framework_id not in living
+            if executor.framework_id not in active
         }
-        return [self._framework(info) for info in infos.values()]
+        return [self._framework_json(info) for info in infos.values()]
 
     async def _containers(self, request: Request) -> Response:
-        return answer_json(request, [self._container(one) for one in self._running()])
+        return answer_json(
+            request, [self._container_json(executor) for executor in self._running_executors()]
+        )
 
     async def _statistics(self, request: Request) -> Response:
-        shown = [self._container(one) for one in self._running()]
-        for one in shown:
-            del one["container_id"], one["status"]
-        return answer_json(request, shown)
+        containers = [self._container_json(executor) for executor in self._running_executors()]
+        for container in containers:
+            del container["container_id"], container["status"]
+        return answer_json(request, containers)
 
-    def _running(self) -> list[Executor]:
+    def _running_executors(self) -> list[Executor]:
         executors = self._disk.executors.values()
-        return [one for one in executors if one.alive and one.process is not None]
+        return [
+            executor for executor in executors if executor.alive and executor.process is not None
+        ]
 
-    def _container(self, executor: Executor) -> Json:
+    def _container_json(self, executor: Executor) -> Json:
         return {
             "container_id": executor.container_id,
             "executor_id": executor.executor_id,
@@ -161,7 +172,7 @@ class AgentEndpoints:
         }
 
     def metrics(self) -> dict[str, float]:
-        """The counts that can be known here."""
+        """Return the subset of /metrics/snapshot that the model can compute."""
         disk = self._disk
         running = sum(
             task.state == "TASK_RUNNING"
@@ -169,7 +180,7 @@ class AgentEndpoints:
             for task in executor.launched.values()
         )
         return {
-            "slave/executors_running": float(len(self._running())),
+            "slave/executors_running": float(len(self._running_executors())),
             "slave/frameworks_active": float(len(disk.frameworks())),
             "slave/registered": float(self._agent.master is not None),
             "slave/tasks_running": float(running),
@@ -206,58 +217,66 @@ class AgentEndpoints:
         if kind == "GET_AGENT":
             return {"agent_info": self._disk.agent_info()}
         if kind == "GET_FLAGS":
-            pairs = self.flags().items()
-            return {"flags": [{"name": name, "value": value} for name, value in pairs]}
+            flags = self.flags().items()
+            return {"flags": [{"name": name, "value": value} for name, value in flags]}
         if kind == "GET_METRICS":
-            pairs2 = self.metrics().items()
-            return {"metrics": [{"name": name, "value": value} for name, value in pairs2]}
+            metrics = self.metrics().items()
+            return {"metrics": [{"name": name, "value": value} for name, value in metrics]}
         if kind == "GET_TASKS":
-            return self._tasks()
+            return self._get_tasks()
         if kind == "GET_EXECUTORS":
-            return self._executors()
+            return self._get_executors()
         if kind == "GET_FRAMEWORKS":
-            return self._frameworks()
+            return self._get_frameworks()
         if kind == "GET_CONTAINERS":
-            return {"containers": [self._operator_container(one) for one in self._running()]}
+            return {
+                "containers": [
+                    self._operator_container(executor) for executor in self._running_executors()
+                ]
+            }
         if kind == "GET_STATE":
             return {
-                "get_tasks": self._tasks(),
-                "get_executors": self._executors(),
-                "get_frameworks": self._frameworks(),
+                "get_tasks": self._get_tasks(),
+                "get_executors": self._get_executors(),
+                "get_frameworks": self._get_frameworks(),
             }
         text = "Failed to validate agent::Call: Expecting 'type' to be present"
         raise Refused(400, text)
 
     def _operator_container(self, executor: Executor) -> Json:
-        shown = self._container(executor)
+        container = self._container_json(executor)
         return {
             "framework_id": {"value": executor.framework_id},
             "executor_id": {"value": executor.executor_id},
-            "executor_name": shown["executor_name"],
+            "executor_name": container["executor_name"],
             "container_id": {"value": executor.container_id},
-            "container_status": shown["status"],
-            "resource_statistics": shown["statistics"],
+            "container_status": container["status"],
+            "resource_statistics": container["statistics"],
         }
 
-    def _tasks(self) -> Json:
+    def _get_tasks(self) -> Json:
         executors = self._disk.executors.values()
         launched = [t for e in executors for t in e.launched.values()]
-        done = [t for e in self._all_executors() for t in e.completed]
+        completed = [t for e in self._all_executors() for t in e.completed]
         return {
             "pending_tasks": [],
             "queued_tasks": [task.info for e in executors for task in e.queued.values()],
             "launched_tasks": [t.for_operator() for t in launched if not t.terminal],
             "terminated_tasks": [t.for_operator() for t in launched if t.terminal],
-            "completed_tasks": [t.for_operator() for t in done],
+            "completed_tasks": [t.for_operator() for t in completed],
         }
 
-    def _executors(self) -> Json:
+    def _get_executors(self) -> Json:
         return {
-            "executors": [{"executor_info": one.info} for one in self._disk.executors.values()],
-            "completed_executors": [{"executor_info": one.info} for one in self._disk.ended],
+            "executors": [
+                {"executor_info": executor.info} for executor in self._disk.executors.values()
+            ],
+            "completed_executors": [
+                {"executor_info": executor.info} for executor in self._disk.ended
+            ],
         }
 
-    def _frameworks(self) -> Json:
+    def _get_frameworks(self) -> Json:
         infos = self._disk.frameworks().values()
         return {
             "frameworks": [{"framework_info": info} for info in infos],
@@ -265,12 +284,12 @@ class AgentEndpoints:
         }
 
 
-def _plain(value: Any) -> str:
+def _format_flag_value(value: Any) -> str:
     return value if isinstance(value, str) else resources.number(value)
 
 
-def _framework_for_state(info: Json, executors: list[Executor], done: list[Executor]) -> Json:
-    shown: Json = {
+def _framework_for_state(info: Json, executors: list[Executor], completed: list[Executor]) -> Json:
+    result: Json = {
         "id": info["id"]["value"],
         "name": info["name"],
         "user": info.get("user", ""),
@@ -279,17 +298,17 @@ def _framework_for_state(info: Json, executors: list[Executor], done: list[Execu
         "hostname": info.get("hostname", ""),
     }
     if "roles" in info:
-        shown["roles"] = info["roles"]
+        result["roles"] = info["roles"]
     else:
-        shown["role"] = info.get("role", "*")
-    shown["executors"] = [_executor_for_state(one) for one in executors]
-    shown["completed_executors"] = [_executor_for_state(one) for one in done]
-    return shown
+        result["role"] = info.get("role", "*")
+    result["executors"] = [_executor_for_state(executor) for executor in executors]
+    result["completed_executors"] = [_executor_for_state(executor) for executor in completed]
+    return result
 
 
 def _executor_for_state(executor: Executor) -> Json:
     info = executor.info
-    shown: Json = {
+    result: Json = {
         "id": executor.executor_id,
         "name": info.get("name", ""),
         "source": info.get("source", ""),
@@ -299,23 +318,27 @@ def _executor_for_state(executor: Executor) -> Json:
         "role": executor.role,
     }
     if "labels" in info:
-        shown["labels"] = info["labels"].get("labels", [])
+        result["labels"] = info["labels"].get("labels", [])
     if "type" in info:
-        shown["type"] = info["type"]
-    shown["tasks"] = [task.for_state() for task in executor.launched.values()]
-    shown["queued_tasks"] = [
-        {name: value for name, value in task.for_state().items() if name not in _NOT_OF_QUEUED}
+        result["type"] = info["type"]
+    result["tasks"] = [task.for_state() for task in executor.launched.values()]
+    result["queued_tasks"] = [
+        {
+            name: value
+            for name, value in task.for_state().items()
+            if name not in _OMITTED_FOR_QUEUED_TASKS
+        }
         for task in executor.queued.values()
     ]
-    shown["completed_tasks"] = [task.for_state() for task in executor.completed]
-    return shown
+    result["completed_tasks"] = [task.for_state() for task in executor.completed]
+    return result
 
 
-_NOT_OF_QUEUED = frozenset({"state", "statuses", "labels", "discovery"})
+_OMITTED_FOR_QUEUED_TASKS = frozenset({"state", "statuses", "labels", "discovery"})
 
 
 def statistics(executor: Executor) -> Json:
-    """Usage of a container, summed over its processes."""
+    """Return the container's CPU and memory usage, summed over its processes."""
     amount = executor.amount()
     ticks = os.sysconf("SC_CLK_TCK")
     user, system, memory = 0, 0, 0
@@ -325,6 +348,7 @@ def statistics(executor: Executor) -> Json:
                 fields = file.read().rpartition(b")")[2].split()
         except OSError:
             continue
+        # These are utime, stime and rss in proc(5), indexed from after the command name.
         user += int(fields[11])
         system += int(fields[12])
         memory += int(fields[21]) * os.sysconf("SC_PAGE_SIZE")

@@ -1,6 +1,6 @@
-"""Sandboxes, processes and persistent volumes of an agent outlive its daemon.
+"""An embedded agent's sandboxes, processes and persistent volumes, which outlive its daemon.
 
-This is what the daemon does on its machine.  When it is done is decided in `model.executors`.
+This module does the I/O.  `model.executors` decides when.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
 
 FETCH_SECONDS = 60.0
-"""After so long without a word from a server, fetching fails."""
+"""A fetch fails if the server is silent for this long."""
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class Containerizer:
-    """Of one agent (`model.tasks.Machine`)."""
+    """Implements `model.tasks.Machine` for one agent, with real files and processes."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Containerizer:
     ) -> None:
         self.work_dir = work_dir
         self.daemon: Agent | None = None
-        """The life that runs, if any."""
+        """The running agent daemon, if any."""
         self.connect = connect
         self._containers = containers
         self._disk = disk
@@ -57,18 +57,18 @@ class Containerizer:
         self._jobs: set[asyncio.Task[None]] = set()
 
     def clear(self) -> None:
-        """Delete the volumes of an earlier run: nobody knows them any more."""
+        """Delete the volumes of an earlier cluster, which the new one knows nothing about."""
         shutil.rmtree(self.work_dir / "volumes", ignore_errors=True)
 
     def attach(self, daemon: Agent) -> None:
-        """Another life of the daemon has begun; what Mesos itself runs turns to it."""
+        """Serve a newly started daemon, and subscribe the running command executors to it."""
         self.daemon = daemon
         for executor in self._disk.executors.values():
             if isinstance(executor.process, CommandExecutor) and executor.process.running:
                 executor.process.subscribe(daemon)
 
     def stop(self) -> None:
-        """Wait for nothing any more."""
+        """Cancel queued fetches and all background tasks."""
         self._fetcher.stop()
         for job in self._jobs:
             job.cancel()
@@ -76,12 +76,13 @@ class Containerizer:
             if isinstance(executor.process, CommandExecutor):
                 executor.process.stop()
 
-    # Beginning
+    # Launching
 
     def new_uuid(self) -> str:
         return base64.b64encode(uuid.uuid4().bytes).decode()
 
     def prepare(self, executor: Executor) -> str:
+        """Create the executor's sandbox.  Return an error if its user does not exist, or ""."""
         executor.container_id = str(uuid.uuid4())
         runs = (
             self.work_dir
@@ -96,7 +97,7 @@ class Containerizer:
         latest = runs / "latest"
         latest.unlink(missing_ok=True)
         latest.symlink_to(executor.container_id)
-        # Mesos gives the sandbox to the user; here all run as who runs the embedded Mesos.
+        # Mesos would chown the sandbox to this user.  The embedded Mesos never switches users.
         user = executor.info.get("command", {}).get("user", executor.framework_info["user"])
         try:
             pwd.getpwnam(user)
@@ -114,15 +115,16 @@ class Containerizer:
             loop.call_soon(done, True)
             return
 
-        def fetched(outcome: Future[None]) -> None:
-            complete = not outcome.cancelled() and outcome.exception() is None
-            # A closed loop means that nobody waits any more.
+        def on_fetched(outcome: Future[None]) -> None:
+            succeeded = not outcome.cancelled() and outcome.exception() is None
+            # The loop is closed if the embedded Mesos has stopped meanwhile.
             with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(done, complete)
+                loop.call_soon_threadsafe(done, succeeded)
 
-        self._fetcher.fetch(uris, Path(executor.sandbox)).add_done_callback(fetched)
+        self._fetcher.fetch(uris, Path(executor.sandbox)).add_done_callback(on_fetched)
 
     def start(self, executor: Executor) -> bool:
+        """Start the executor's command in its sandbox, and return whether that succeeded."""
         sandbox = Path(executor.sandbox)
         self._link_volumes(executor, executor.amount().scalars)
         command = executor.info.get("command", {})
@@ -130,8 +132,8 @@ class Containerizer:
         if command.get("shell", True):
             arguments = ["/bin/sh", "-c", value]
         else:
-            given = [str(argument) for argument in command.get("arguments", [])]
-            arguments = [value, *given[1:]]
+            argv = [str(argument) for argument in command.get("arguments", [])]
+            arguments = [value, *argv[1:]]
         try:
             container = self._containers.start(arguments, self._environment(executor), sandbox)
         except OSError as error:
@@ -141,11 +143,11 @@ class Containerizer:
         if executor.command:
             process = CommandExecutor(self._containers, container, executor, self.new_uuid)
             executor.process = process
-            self._spawn(self._watch(executor, process.ended))
+            self._spawn(self._report_exit(executor, process.ended))
             asyncio.get_running_loop().call_soon(self._subscribe, process)
         else:
             executor.process = container
-            self._spawn(self._watch(executor, container.exited))
+            self._spawn(self._report_exit(executor, container.exited))
         return True
 
     def _subscribe(self, process: CommandExecutor) -> None:
@@ -153,8 +155,10 @@ class Containerizer:
             process.subscribe(self.daemon)
 
     def _environment(self, executor: Executor) -> dict[str, str]:
-        """All that an executor's process finds in its environment; nothing of ours leaks in."""
-        settings, info, sandbox = self._settings, self._disk.info, executor.sandbox
+        """Return the executor's whole environment.  It inherits nothing from this process."""
+        settings = self._settings
+        info = self._disk.info
+        sandbox = executor.sandbox
         host, port = info["hostname"], info["port"]
         checkpoint = bool(executor.framework_info.get("checkpoint"))
         variables = {
@@ -183,15 +187,15 @@ class Containerizer:
             variables[variable["name"]] = str(variable.get("value", ""))
         return variables
 
-    # Ending
+    # Terminating
 
     def _spawn(self, work: Any) -> None:
         job = asyncio.create_task(work)
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)
 
-    async def _watch(self, executor: Executor, ended: asyncio.Future[int]) -> None:
-        """A daemon that runs notices the end of a container; a later one looks for itself."""
+    async def _report_exit(self, executor: Executor, ended: asyncio.Future[int]) -> None:
+        """Report the container's exit to the agent.  If that is down, its recovery finds out."""
         wait_status = await asyncio.shield(ended)
         if self.daemon is not None:
             self.daemon.do(self.daemon.executors.exited, executor, wait_status)
@@ -206,7 +210,7 @@ class Containerizer:
         elif isinstance(process, Container):
             self._spawn(self._destroy(process))
         elif self.daemon is not None:
-            # What it needs is still fetched, and nobody waits for that.
+            # There is no process yet.  Report the exit without waiting for the fetch.
             self.daemon.after(0.0, self.daemon.executors.exited, executor, NEVER_STARTED)
 
     async def _destroy(self, container: Container) -> None:
@@ -218,10 +222,10 @@ class Containerizer:
         self._link_volumes(executor, task.amount.scalars)
 
     def _link_volumes(self, executor: Executor, kinds: Iterable[str]) -> None:
-        """Mesos' own isolator without images links them into the sandbox, too."""
+        """Symlink persistent volumes into the sandbox, as Mesos does without an image."""
         for kind in kinds:
             if isinstance(kind, Tagged) and volume_of(kind):
-                folder = self._folder(kind)
+                folder = self._volume_folder(kind)
                 folder.mkdir(parents=True, exist_ok=True)
                 link = Path(executor.sandbox, kind.tags["disk"]["volume"]["container_path"])
                 if not os.path.lexists(link):
@@ -229,10 +233,10 @@ class Containerizer:
                     link.symlink_to(folder)
 
     def delete_volume(self, kind: str) -> None:
-        shutil.rmtree(self._folder(kind), ignore_errors=True)
+        shutil.rmtree(self._volume_folder(kind), ignore_errors=True)
 
-    def _folder(self, kind: str) -> Path:
-        """Where a volume is."""
+    def _volume_folder(self, kind: str) -> Path:
+        """Return a persistent volume's folder on the agent."""
         assert isinstance(kind, Tagged)
         role = str(kind.tags["role"]).replace("/", " ")
         return self.work_dir / "volumes/roles" / role / volume_of(kind)
@@ -240,88 +244,88 @@ class Containerizer:
 
 Json = dict[str, Any]
 
-_FAILURES = (OSError, http.client.HTTPException, FetchError, ValueError)
+_FETCH_ERRORS = (OSError, http.client.HTTPException, FetchError, ValueError)
 
 
 class Fetcher:
-    """Fetches for one agent."""
+    """Fetches URIs into one agent's sandboxes, with a cache."""
 
     def __init__(self, cache_dir: Path, timeout_seconds: float) -> None:
         self._cache_dir = cache_dir
         self._timeout_seconds = timeout_seconds
         self._cached: dict[str, Future[Path]] = {}
-        self._files = 0
+        self._cache_file_count = 0
         self._lock = threading.Lock()
         self._threads = ThreadPoolExecutor(8, thread_name_prefix="fetcher")
 
     def stop(self) -> None:
-        """Let no download be waited for any more."""
+        """Cancel the queued fetches, and do not wait for the running ones."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def fetch(self, uris: Iterable[Json], sandbox: Path) -> Future[None]:
-        """Bring in all URIs, in order; the future raises FetchError for the first bad one."""
+        """Fetch the URIs in order.  The future raises FetchError for the first that fails."""
         return self._threads.submit(self._fetch_all, list(uris), sandbox)
 
     def _fetch_all(self, uris: list[Json], sandbox: Path) -> None:
         with open(sandbox / "stderr", "a", encoding="utf-8") as log:
             for uri in uris:
-                value = str(uri.get("value", ""))
-                say(log, f"Fetching URI '{value}'")
+                url = str(uri.get("value", ""))
+                say(log, f"Fetching URI '{url}'")
                 try:
-                    target = self._fetch_one(uri, value, sandbox, log)
-                except _FAILURES as error:
-                    say(log, f"EXIT with status 1: Failed to fetch '{value}': {error}", "E")
+                    target = self._fetch_one(uri, url, sandbox, log)
+                except _FETCH_ERRORS as error:
+                    say(log, f"EXIT with status 1: Failed to fetch '{url}': {error}", "E")
                     raise FetchError(str(error)) from error
-                say(log, f"Fetched '{value}' to '{target}'")
+                say(log, f"Fetched '{url}' to '{target}'")
             if uris:
                 say(log, f"Successfully fetched all URIs into '{sandbox}'")
 
-    def _fetch_one(self, uri: Json, value: str, sandbox: Path, log: IO[str]) -> Path:
-        name = str(uri.get("output_file") or base_name(value))
+    def _fetch_one(self, uri: Json, url: str, sandbox: Path, log: IO[str]) -> Path:
+        name = str(uri.get("output_file") or base_name(url))
         target = sandbox / name
         target.parent.mkdir(parents=True, exist_ok=True)
-        cached = self._from_cache(value, log) if uri.get("cache") else None
+        cached = self._from_cache(url, log) if uri.get("cache") else None
         if cached is not None:
             copy(str(cached), str(target))
         else:
-            bring(value, str(target), self._timeout_seconds)
+            bring(url, str(target), self._timeout_seconds)
         finish(uri, str(target), str(sandbox))
         return target
 
-    def _from_cache(self, value: str, log: IO[str]) -> Path | None:
-        """The file in the cache, brought there if need be; None if it cannot be."""
+    def _from_cache(self, url: str, log: IO[str]) -> Path | None:
+        """Return the cached file, and download it first if needed.  Return None on failure."""
         with self._lock:
-            future = self._cached.get(value)
-            mine = future is None
+            future = self._cached.get(url)
+            must_download = future is None
             if future is None:
-                future = self._cached[value] = Future()
-                self._files += 1
-                number = self._files
-        if mine:
+                future = self._cached[url] = Future()
+                self._cache_file_count += 1
+                number = self._cache_file_count
+        if must_download:
             try:
-                future.set_result(self._fill_cache(value, number))
+                future.set_result(self._fill_cache(url, number))
             except BaseException as error:
-                # The next one who wants it tries again; those who wait share the failure.
+                # Threads that are already waiting share this failure.  A later fetch retries.
                 with self._lock:
-                    self._cached.pop(value, None)
+                    self._cached.pop(url, None)
                 future.set_exception(error)
         try:
             return future.result()
-        except _FAILURES as error:
+        except _FETCH_ERRORS as error:
             text = "Reverting to fetching directly into the sandbox for"
-            say(log, f"{text} '{value}', due to failure to fetch through the cache: {error}", "W")
+            say(log, f"{text} '{url}', due to failure to fetch through the cache: {error}", "W")
             return None
 
-    def _fill_cache(self, value: str, number: int) -> Path:
+    def _fill_cache(self, url: str, number: int) -> Path:
         self._cache_dir.mkdir(parents=True, exist_ok=True)
-        target = self._cache_dir / f"c{number}-{base_name(value)}"
-        if value.startswith(("http://", "https://")):
+        target = self._cache_dir / f"c{number}-{base_name(url)}"
+        if url.startswith(("http://", "https://")):
             # Mesos asks for the size first, to make room in the cache.
-            connection, answer = request("HEAD", value, self._timeout_seconds)
-            size = answer.headers["Content-Length"]
-            answer.close()
+            connection, response = request("HEAD", url, self._timeout_seconds)
+            size = response.headers["Content-Length"]
+            response.close()
             connection.close()
             if not size or not size.isdigit() or int(size) == 0:
                 raise FetchError("URI reported content-length: none")
-        bring(value, str(target), self._timeout_seconds)
+        bring(url, str(target), self._timeout_seconds)
         return target

@@ -1,4 +1,4 @@
-"""What the control API does to the embedded Mesos: break it and heal it, for tests and demos."""
+"""The control API's actions on the embedded Mesos, which inject faults for tests and demos."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ class Control:
     def __init__(self, mesos: EmbeddedMesos, port: int) -> None:
         self._mesos = mesos
         actions = {
-            "/agent/lose": self._lose,
-            "/agent/return": self._return,
+            "/agent/lose": self._partition_agent,
+            "/agent/return": self._restore_agent,
             "/agent/pause": self._pause,
             "/agent/resume": self._resume,
             "/agent/kill": self._kill,
             "/agent/restart": self._restart,
-            "/agent/gone": self._gone,
+            "/agent/gone": self._kill_machine,
             "/master/failover": self._failover,
             "/master/pause": self._pause_master,
             "/master/resume": self._resume_master,
@@ -40,93 +40,93 @@ class Control:
         self._server = ControlServer(port, self._overview, actions)
 
     async def start(self) -> None:
-        """Listen."""
+        """Start serving the control API."""
         await self._server.start()
 
     async def stop(self) -> None:
-        """Listen no more."""
+        """Stop serving the control API."""
         await self._server.stop()
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """Return the port of the control API."""
         return self._server.port
 
     async def _overview(self) -> Json:
-        shown = [self._shown(name) for name in self._mesos.places]
+        agents = [self._agent_status(name) for name in self._mesos.places]
         rules = self._mesos.disturbances.pending()
         master = {"address": self._mesos.master, "id": self._mesos.leader.books.master_id}
-        return {"master": master, "agents": shown, "messages": rules}
+        return {"master": master, "agents": agents, "messages": rules}
 
-    def _shown(self, name: str) -> Json:
-        place = self._mesos.places[name]
-        record = self._mesos.leader.books.agents.get(place.disk.agent_id)
+    def _agent_status(self, name: str) -> Json:
+        machine = self._mesos.places[name]
+        record = self._mesos.leader.books.agents.get(machine.disk.agent_id)
         return {
             "agent": name,
-            "host": place.disk.info["hostname"],
-            "port": place.disk.info["port"],
-            "id": place.disk.agent_id,
-            "state": place.state,
+            "host": machine.disk.info["hostname"],
+            "port": machine.disk.info["port"],
+            "id": machine.disk.agent_id,
+            "state": machine.state,
             "registered": record is not None and record.connected,
         }
 
-    def _name(self, body: Json) -> str:
-        """The agent meant, by name (`agent1`), host, host:port or agent id."""
-        known = {}
-        for name, place in self._mesos.places.items():
-            host, port = place.disk.info["hostname"], place.disk.info["port"]
-            known[name] = {name, host, f"{host}:{port}", place.disk.agent_id}
-        return agent_meant(body, known)
+    def _requested_agent_name(self, body: Json) -> str:
+        """Return the name of the agent that `body` selects by name, host, host:port or ID."""
+        aliases = {}
+        for name, machine in self._mesos.places.items():
+            host, port = machine.disk.info["hostname"], machine.disk.info["port"]
+            aliases[name] = {name, host, f"{host}:{port}", machine.disk.agent_id}
+        return agent_meant(body, aliases)
 
-    async def _lose(self, body: Json) -> Json:
-        name = self._name(body)
+    async def _partition_agent(self, body: Json) -> Json:
+        name = self._requested_agent_name(body)
         self._mesos.cut(name)
-        return self._shown(name)
+        return self._agent_status(name)
 
-    async def _return(self, body: Json) -> Json:
-        """Whatever was done to it, undo it: join, thaw, start."""
-        name = self._name(body)
-        place = self._mesos.places[name]
+    async def _restore_agent(self, body: Json) -> Json:
+        """Undo any fault on the agent: heal its link, and start or resume its daemon."""
+        name = self._requested_agent_name(body)
+        machine = self._mesos.places[name]
         self._mesos.heal(name)
-        if place.agent is None:
+        if machine.agent is None:
             await self._mesos.start_agent(name)
         else:
-            place.agent.resume()
-        return self._shown(name)
+            machine.agent.resume()
+        return self._agent_status(name)
 
     async def _pause(self, body: Json) -> Json:
-        name, agent = self._running(body)
+        name, agent = self._running_agent(body)
         agent.pause()
-        return self._shown(name)
+        return self._agent_status(name)
 
     async def _resume(self, body: Json) -> Json:
-        name, agent = self._running(body)
+        name, agent = self._running_agent(body)
         agent.resume()
-        return self._shown(name)
+        return self._agent_status(name)
 
-    def _running(self, body: Json) -> tuple[str, Agent]:
-        name = self._name(body)
+    def _running_agent(self, body: Json) -> tuple[str, Agent]:
+        name = self._requested_agent_name(body)
         agent = self._mesos.places[name].agent
         if agent is None:
             raise Refused(400, f"{name} is down")
         return name, agent
 
     async def _kill(self, body: Json) -> Json:
-        name = self._name(body)
+        name = self._requested_agent_name(body)
         await self._mesos.kill_agent(name)
-        return self._shown(name)
+        return self._agent_status(name)
 
     async def _restart(self, body: Json) -> Json:
-        name = self._name(body)
+        name = self._requested_agent_name(body)
         await self._mesos.kill_agent(name)
         await self._mesos.start_agent(name)
-        return self._shown(name)
+        return self._agent_status(name)
 
-    async def _gone(self, body: Json) -> Json:
-        name = self._name(body)
+    async def _kill_machine(self, body: Json) -> Json:
+        name = self._requested_agent_name(body)
         await self._mesos.kill_agent(name)
         await self._mesos.destroy_containers(name)
-        return self._shown(name)
+        return self._agent_status(name)
 
     async def _failover(self, body: Json) -> Json:
         master_id = await self._mesos.fail_over(
@@ -146,13 +146,14 @@ class Control:
         return {"state": "up"}
 
     async def _drop(self, body: Json) -> Json:
-        return self._disturb(body, None)
+        return self._add_message_rule(body, None)
 
     async def _delay(self, body: Json) -> Json:
-        return self._disturb(body, seconds(body, "seconds", None))
+        return self._add_message_rule(body, seconds(body, "seconds", None))
 
-    def _disturb(self, body: Json, delay: float | None) -> Json:
-        kind, count = body.get("kind"), body.get("count", 1)
+    def _add_message_rule(self, body: Json, delay: float | None) -> Json:
+        kind = body.get("kind")
+        count = body.get("count", 1)
         direction = body.get("direction")
         if not isinstance(kind, str):
             raise Refused(400, "the body must name a 'kind' of message, or '*'")
@@ -160,7 +161,7 @@ class Control:
             raise Refused(400, f"'direction' must be one of {', '.join(_DIRECTIONS)}")
         if not isinstance(count, int) or isinstance(count, bool) or count < 1:
             raise Refused(400, "'count' must be a whole number of at least 1")
-        agent = self._name(body) if "agent" in body else None
+        agent = self._requested_agent_name(body) if "agent" in body else None
         self._mesos.disturbances.add(kind, direction, agent, count, delay)
         return {"messages": self._mesos.disturbances.pending()}
 
@@ -168,13 +169,17 @@ class Control:
         return {"cleared": self._mesos.disturbances.clear()}
 
     async def _rescind(self, body: Json) -> Json:
-        """Take back all offers, or those of one agent, or the one named."""
+        """Rescind all offers, or only those that match the body's `agent` and `offer_id`."""
         leader = self._mesos.leader
-        agent_id = self._mesos.places[self._name(body)].disk.agent_id if "agent" in body else ""
-        wanted = body.get("offer_id")
-        taken = []
+        agent_id = (
+            self._mesos.places[self._requested_agent_name(body)].disk.agent_id
+            if "agent" in body
+            else ""
+        )
+        offer_id = body.get("offer_id")
+        rescinded = []
         for offer in leader.books.offers_of(agent_id=agent_id):
-            if wanted in (None, offer.id):
+            if offer_id in (None, offer.id):
                 leader.offers.take_back(offer, rescind=True)
-                taken.append(offer.id)
-        return {"rescinded": taken}
+                rescinded.append(offer.id)
+        return {"rescinded": rescinded}

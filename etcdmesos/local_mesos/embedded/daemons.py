@@ -1,7 +1,7 @@
-"""A daemon that was killed answers nothing more, and one that is stopped does so when it goes on.
+"""The HTTP servers of the embedded master and agents.  Each object is one run of a daemon.
 
-Here are the HTTP paths of the master and the agents.  One object is one life of a process.  What
-they decide is in `model.master` and `model.agent`.
+A killed daemon never responds again, and a paused daemon responds once it resumes.  `model.master`
+and `model.agent` make the decisions.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ from etcdmesos.local_mesos.server import (
     only_post,
 )
 
-_ON_ITS_WAY = 0.1
-"""Seconds within which what was sent has arrived."""
+_DELIVERY_SECONDS = 0.1
+"""The time within which a sent message arrives."""
 CLUSTER = "embedded"
-"""What --cluster says."""
+"""The value of the master's --cluster flag."""
 
 
 class _SchedulerStream(EventStream):
@@ -57,7 +57,7 @@ class _SchedulerStream(EventStream):
 
 
 class Master(master.Master):
-    """One leadership."""
+    """The model's leading master, served over HTTP."""
 
     def __init__(
         self,
@@ -76,19 +76,19 @@ class Master(master.Master):
         self._disturbances = disturbances
         self._endpoints = Endpoints("/master")
         self._listener = Listener(HOST, port, self._endpoints)
-        self._install()
+        self._add_endpoints()
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """Return the port that the master listens on."""
         return self._listener.port
 
     @property
     def listening(self) -> bool:
-        """Whether anybody can connect."""
+        """Return whether the master accepts connections."""
         return self.running and self._listener.listening
 
-    # Its life
+    # Life cycle
 
     async def lead(self, recovery: float = 0.0) -> None:
         """Listen and begin to offer; schedulers are refused for `recovery` seconds."""
@@ -96,24 +96,24 @@ class Master(master.Master):
         await self._listener.open()
 
     async def stop(self) -> None:
-        """SIGKILL: all streams end at once, without a word."""
+        """Act on SIGKILL: cut all connections without a final chunk."""
         self.end()
         await self._listener.kill()
 
     def pause(self) -> None:
-        """SIGSTOP: nothing is answered."""
+        """Act on SIGSTOP: hold back all responses."""
         super().pause()
         self._endpoints.gate.clear()
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Act on SIGCONT: respond again."""
         super().resume()
         self._endpoints.gate.set()
 
     # Schedulers
 
     async def _scheduler_call(self, request: Request) -> Response:
-        """POST /api/v1/scheduler, JSON over RecordIO."""
+        """Handle POST /api/v1/scheduler.  SUBSCRIBE responds with a RecordIO stream."""
         if self.recovering:
             return answer(503, "Master has not finished recovery")
         if request.method != "POST":
@@ -133,61 +133,64 @@ class Master(master.Master):
         self.carry_out(framework, call)
         return answer(202)
 
-    def _subscribe(self, subscribe: Json, given: str | None) -> Response:
-        if given is not None:
+    def _subscribe(self, subscribe: Json, stream_id_header: str | None) -> Response:
+        if stream_id_header is not None:
             raise Refused(400, "Subscribe calls should not include the 'Mesos-Stream-Id' header")
         stream_id = str(uuid.uuid4())
         stream = _SchedulerStream(stream_id, self._disturbances)
         self.frameworks.subscribe(subscribe, stream, stream_id, self.info())
         return stream
 
-    # Readers
+    # Other endpoints
 
-    def _install(self) -> None:
-        books, endpoints = self.books, self._endpoints
+    def _add_endpoints(self) -> None:
+        records = self.books
+        endpoints = self._endpoints
         operator = OperatorApi(self, self.info, self.flags, self.metrics)
         endpoints.add("/api/v1/scheduler", self._scheduler_call)
         endpoints.add("/api/v1", operator.handle)
         # The executor API is the agent's; here that path falls to the operator API.
         endpoints.add("/api/v1/executor", operator.handle)
-        self._show(
-            "/state", lambda _: state_endpoint.state(books, self._master_info(), self.flags())
+        self._add_json_endpoint(
+            "/state", lambda _: state_endpoint.state(records, self._master_info(), self.flags())
         )
-        self._show("/state-summary", lambda _: state_endpoint.summary(books, HOST, CLUSTER))
-        self._show("/slaves", lambda _: state_endpoint.slaves(books))
-        self._show("/frameworks", lambda _: state_endpoint.frameworks(books))
-        self._show("/tasks", lambda query: state_endpoint.tasks(books, query))
-        self._show("/roles", lambda _: {"roles": state_endpoint.roles(books)})
-        self._show("/flags", lambda _: {"flags": self.flags()})
-        self._show("/version", lambda _: dict(sorted(VERSION.items())))
-        self._show("/metrics/snapshot", lambda _: self.metrics())
-        self._show("/quota", lambda _: {})
-        self._show("/weights", lambda _: [])
-        self._show("/maintenance/status", lambda _: {})
-        self._show("/maintenance/schedule", lambda _: {})
+        self._add_json_endpoint(
+            "/state-summary", lambda _: state_endpoint.summary(records, HOST, CLUSTER)
+        )
+        self._add_json_endpoint("/slaves", lambda _: state_endpoint.slaves(records))
+        self._add_json_endpoint("/frameworks", lambda _: state_endpoint.frameworks(records))
+        self._add_json_endpoint("/tasks", lambda query: state_endpoint.tasks(records, query))
+        self._add_json_endpoint("/roles", lambda _: {"roles": state_endpoint.roles(records)})
+        self._add_json_endpoint("/flags", lambda _: {"flags": self.flags()})
+        self._add_json_endpoint("/version", lambda _: dict(sorted(VERSION.items())))
+        self._add_json_endpoint("/metrics/snapshot", lambda _: self.metrics())
+        self._add_json_endpoint("/quota", lambda _: {})
+        self._add_json_endpoint("/weights", lambda _: [])
+        self._add_json_endpoint("/maintenance/status", lambda _: {})
+        self._add_json_endpoint("/maintenance/schedule", lambda _: {})
         endpoints.add("/health", self._health)
         endpoints.add("/redirect", self._redirect)
         endpoints.add("/teardown", self._teardown)
 
-    def _show(self, path: str, value: Callable[[dict[str, str]], Any]) -> None:
+    def _add_json_endpoint(self, path: str, build_body: Callable[[dict[str, str]], Any]) -> None:
         async def handler(request: Request) -> Response:
-            return answer_json(request, value(dict(request.query_params)))
+            return answer_json(request, build_body(dict(request.query_params)))
 
         self._endpoints.add(path, handler)
 
     def info(self) -> Json:
-        """The MasterInfo of the APIs."""
+        """Return the MasterInfo for the v1 APIs."""
         # Mesos gives the address as the number whose bytes in memory are 127, 0, 0, 1.
-        number = int.from_bytes(bytes(int(part) for part in HOST.split(".")), "little")
+        packed_ip = int.from_bytes(bytes(int(part) for part in HOST.split(".")), "little")
         return {
             "id": self.books.master_id,
-            "ip": number,
+            "ip": packed_ip,
             "port": self.port,
             "pid": f"master@{HOST}:{self.port}",
             "hostname": HOST,
             "version": VERSION["version"],
             "address": {"hostname": HOST, "ip": HOST, "port": self.port},
-            # The API does not know the third, QUOTA_V2.
+            # The third capability is QUOTA_V2, for which the v1 API has no name.
             "capabilities": [{"type": "AGENT_UPDATE"}, {"type": "AGENT_DRAINING"}, {}],
         }
 
@@ -195,7 +198,7 @@ class Master(master.Master):
         return {**self.info(), **self._domain, "cluster": CLUSTER}
 
     def flags(self) -> dict[str, str]:
-        """As if it had been started by hand."""
+        """Return the flags of an equivalent mesos-master."""
         return master_flags(
             port=self.port,
             host=HOST,
@@ -207,32 +210,32 @@ class Master(master.Master):
         )
 
     def metrics(self) -> dict[str, float]:
-        """The counts that can be known here."""
-        books = self.books
-        agents = list(books.agents.values())
-        whole = resources.total(agent.total for agent in agents)
+        """Return the subset of /metrics/snapshot that the model can compute."""
+        records = self.books
+        agents = list(records.agents.values())
+        total = resources.total(agent.total for agent in agents)
         used = resources.total(agent.used() for agent in agents)
-        frameworks = list(books.frameworks.values())
+        frameworks = list(records.frameworks.values())
         states = [task.state for agent in agents for task in agent.tasks.values()]
         values: dict[str, float] = {
             "master/elected": 1.0,
-            "master/frameworks_active": sum(one.connected for one in frameworks),
-            "master/frameworks_connected": sum(one.connected for one in frameworks),
-            "master/frameworks_disconnected": sum(not one.connected for one in frameworks),
-            "master/frameworks_inactive": sum(not one.connected for one in frameworks),
-            "master/outstanding_offers": len(books.offers),
-            "master/slaves_active": sum(one.connected for one in agents),
-            "master/slaves_connected": sum(one.connected for one in agents),
-            "master/slaves_disconnected": sum(not one.connected for one in agents),
-            "master/slaves_inactive": sum(not one.connected for one in agents),
-            "master/slaves_unreachable": len(books.registry.unreachable),
+            "master/frameworks_active": sum(fw.connected for fw in frameworks),
+            "master/frameworks_connected": sum(fw.connected for fw in frameworks),
+            "master/frameworks_disconnected": sum(not fw.connected for fw in frameworks),
+            "master/frameworks_inactive": sum(not fw.connected for fw in frameworks),
+            "master/outstanding_offers": len(records.offers),
+            "master/slaves_active": sum(agent.connected for agent in agents),
+            "master/slaves_connected": sum(agent.connected for agent in agents),
+            "master/slaves_disconnected": sum(not agent.connected for agent in agents),
+            "master/slaves_inactive": sum(not agent.connected for agent in agents),
+            "master/slaves_unreachable": len(records.registry.unreachable),
             "master/tasks_running": states.count("TASK_RUNNING"),
             "master/tasks_staging": states.count("TASK_STAGING"),
             "master/tasks_starting": states.count("TASK_STARTING"),
             "master/tasks_killing": states.count("TASK_KILLING"),
         }
         for name in ("cpus", "mem", "disk", "gpus"):
-            amount = whole.scalar(name)
+            amount = total.scalar(name)
             values[f"master/{name}_total"] = amount
             values[f"master/{name}_used"] = used.scalar(name)
             values[f"master/{name}_percent"] = used.scalar(name) / amount if amount else 0.0
@@ -256,7 +259,7 @@ class Master(master.Master):
 
 
 class Agent(agent.Agent):
-    """One life of one agent daemon."""
+    """One run of the model's agent, served over HTTP."""
 
     def __init__(
         self,
@@ -268,19 +271,19 @@ class Agent(agent.Agent):
         master: str,
         aborted: Callable[[], None],
     ) -> None:
-        """`aborted` is told when it dies of its own, and has to `stop` it."""
+        """Create the agent.  It calls `aborted` when it crashes, and that must `stop` it."""
         super().__init__(clock, random, settings, disk, containerizer)
         self._containerizer = containerizer
-        self._aborted = aborted
+        self._on_abort = aborted
         self._endpoints = Endpoints("/slave(1)")
-        self._endpoints.before = self._while_recovering
+        self._endpoints.before = self._reject_while_recovering
         self._endpoints.add("/api/v1/executor", self._executor_call)
         work_dir = str(containerizer.work_dir)
         AgentEndpoints(self, work_dir, master).install(self._endpoints)
         self._listener = Listener(disk.info["hostname"], disk.info["port"], self._endpoints)
 
     async def start(self) -> None:
-        """Listen, recover what a life before left, then register."""
+        """Listen, recover the state of the previous run, then register."""
         self.recovering = True
         await self._listener.open()
         # A restarted daemon listens where it listened before.
@@ -290,44 +293,47 @@ class Agent(agent.Agent):
         self._containerizer.attach(self)
 
     async def stop(self) -> None:
-        """SIGKILL: connections end, new ones are refused, containers live on."""
+        """Act on SIGKILL: cut all connections, but leave the containers running."""
         super().pause()
         self._containerizer.daemon = None
         await self._listener.kill()
         self.kill()
 
     def pause(self) -> None:
-        """SIGSTOP: nothing is answered."""
+        """Act on SIGSTOP: hold back all responses."""
         super().pause()
         self._endpoints.gate.clear()
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Act on SIGCONT: respond again."""
         super().resume()
         self._endpoints.gate.set()
 
     def master_is_silent(self) -> None:
-        """Or this process, which is the master's, too, had no time: then a ping is on its way."""
-        self.after(_ON_ITS_WAY, self._still_silent, self.last_ping)
+        """Wait briefly for a late ping before disconnecting.
 
-    def _still_silent(self, last_ping: float) -> None:
+        The master runs in this process too, so a stall of the process also delays its pings.
+        """
+        self.after(_DELIVERY_SECONDS, self._disconnect_unless_pinged, self.last_ping)
+
+    def _disconnect_unless_pinged(self, last_ping: float) -> None:
         if self.last_ping == last_ping:
             self.disconnect()
         else:
             self._watch_pings()
 
     def abort(self) -> None:
-        """What it was about to answer is never sent."""
+        """Crash without sending the response that is in progress."""
         self.pause()
-        self._aborted()
+        self._on_abort()
 
-    def _while_recovering(self, path: str, _request: Request) -> Response | None:
+    def _reject_while_recovering(self, path: str, _request: Request) -> Response | None:
         if self.recovering and path not in ("/health", "/api/v1/executor"):
             return answer(503, RECOVERING)
         return None
 
     async def _executor_call(self, request: Request) -> Response:
-        """POST /api/v1/executor, JSON over RecordIO."""
+        """Handle POST /api/v1/executor.  SUBSCRIBE responds with a RecordIO stream."""
         if request.method != "POST":
             return only_post(request)
         try:

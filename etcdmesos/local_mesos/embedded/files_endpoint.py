@@ -45,7 +45,7 @@ class Files:
         endpoints.add("/files/debug", self._debug)
 
     def attached(self) -> dict[str, str]:
-        """Virtual and real paths to the sandboxes they show."""
+        """Map each virtual or real path that clients may request to its sandbox."""
         table = {}
         for executor in self._executors():
             real = executor.sandbox
@@ -57,12 +57,12 @@ class Files:
         return table
 
     def resolve(self, path: str) -> Path:
-        """The real path behind a requested one; FilesError if it is not to be seen."""
+        """Return the real path for a request.  Raises FilesError unless it is in a sandbox."""
         for virtual, real in sorted(self.attached().items(), key=lambda pair: -len(pair[0])):
             if path == virtual or path.startswith(virtual + "/"):
                 sandbox = Path(real).resolve()
-                found = Path(os.path.normpath(real + path[len(virtual) :]))
-                target = found.resolve()
+                normalized = Path(os.path.normpath(real + path[len(virtual) :]))
+                target = normalized.resolve()
                 if target != sandbox and sandbox not in target.parents:
                     raise FilesError(400, f"'{path}' is inaccessible.\n")
                 if not target.exists():
@@ -71,14 +71,17 @@ class Files:
         raise FilesError(404)
 
     def listing(self, path: str) -> list[Json]:
-        """What is in a directory, named by the path that was asked for."""
+        """List a directory.  The entries' paths start with the requested `path`."""
         target = self.resolve(path)
         if not target.is_dir():
             return []
-        return [_info(f"{path.rstrip('/')}/{one.name}", one) for one in sorted(target.iterdir())]
+        return [
+            _file_info(f"{path.rstrip('/')}/{entry.name}", entry)
+            for entry in sorted(target.iterdir())
+        ]
 
     def piece(self, path: str, offset: int, length: int) -> tuple[int, bytes]:
-        """Size of a file and the bytes from an offset on."""
+        """Return a file's size, and up to `length` bytes from `offset` (none if that is -1)."""
         target = self.resolve(path)
         if target.is_dir():
             raise FilesError(400, "Cannot read a directory.\n")
@@ -91,31 +94,31 @@ class Files:
 
     async def _browse(self, request: Request) -> Response:
         try:
-            return answer_json(request, self.listing(_path(request)))
+            return answer_json(request, self.listing(_path_parameter(request)))
         except FilesError as error:
-            return _refuse(error)
+            return _error_response(error)
 
     async def _read(self, request: Request) -> Response:
         try:
-            path = _path(request)
-            offset = _number(request, "offset", -1)
-            length = _number(request, "length", -1)
+            path = _path_parameter(request)
+            offset = _int_parameter(request, "offset", -1)
+            length = _int_parameter(request, "length", -1)
             if offset < -1:
                 raise FilesError(400, f"Negative offset provided: {offset}.\n")
             if length < -1:
                 raise FilesError(400, f"Negative length provided: {length}.\n")
-            wanted = _PAGE_BYTES if length == -1 else length
-            size, data = self.piece(path, offset, wanted)
+            max_bytes = _PAGE_BYTES if length == -1 else length
+            size, data = self.piece(path, offset, max_bytes)
         except FilesError as error:
-            return _refuse(error)
+            return _error_response(error)
         text = data.decode("utf-8", "surrogateescape")
         return answer_json(request, {"data": text, "offset": size if offset == -1 else offset})
 
     async def _download(self, request: Request) -> Response:
         try:
-            target = self.resolve(_path(request))
+            target = self.resolve(_path_parameter(request))
         except FilesError as error:
-            return not_found() if error.status == 404 else _refuse(error)
+            return not_found() if error.status == 404 else _error_response(error)
         if target.is_dir():
             return answer(400, "Cannot download a directory.\n")
         headers = {"content-disposition": f"attachment; filename={target.name}"}
@@ -127,7 +130,7 @@ class Files:
         return answer_json(request, dict(sorted(self.attached().items())))
 
     def operator_list(self, call: Json) -> Json:
-        """LIST_FILES of the operator API."""
+        """Handle the operator API's LIST_FILES call."""
         path = str(call.get("list_files", {}).get("path", ""))
         infos = []
         for item in self.listing(path):
@@ -146,27 +149,27 @@ class Files:
         return {"file_infos": infos}
 
     def operator_read(self, call: Json) -> Json:
-        """READ_FILE of the operator API."""
-        asked: Json = call.get("read_file", {})
-        length = int(asked.get("length", _PAGE_BYTES))
-        size, data = self.piece(str(asked.get("path", "")), int(asked.get("offset", 0)), length)
+        """Handle the operator API's READ_FILE call."""
+        body: Json = call.get("read_file", {})
+        length = int(body.get("length", _PAGE_BYTES))
+        size, data = self.piece(str(body.get("path", "")), int(body.get("offset", 0)), length)
         return {"size": size, "data": base64.b64encode(data).decode()}
 
 
-def _refuse(error: FilesError) -> Response:
+def _error_response(error: FilesError) -> Response:
     response = answer(error.status, error.text)
     response.headers["content-type"] = "text/plain; charset=utf-8"
     return response
 
 
-def _path(request: Request) -> str:
+def _path_parameter(request: Request) -> str:
     path = request.query_params.get("path")
     if not path:
         raise FilesError(400, "Expecting 'path=value' in query.\n")
     return path
 
 
-def _number(request: Request, name: str, default: int) -> int:
+def _int_parameter(request: Request, name: str, default: int) -> int:
     text = request.query_params.get(name)
     if text is None:
         return default
@@ -177,28 +180,28 @@ def _number(request: Request, name: str, default: int) -> int:
         raise FilesError(400, f"Failed to parse {name}: {reason}\n") from error
 
 
-def _info(path: str, entry: Path) -> Json:
+def _file_info(path: str, entry: Path) -> Json:
     status = entry.lstat()
     return {
-        "gid": _group(status.st_gid),
+        "gid": _group_name(status.st_gid),
         "mode": stat.filemode(status.st_mode),
         "mtime": float(int(status.st_mtime)),
         "nlink": status.st_nlink,
         "path": path,
         "size": status.st_size,
-        "uid": _user(status.st_uid),
+        "uid": _user_name(status.st_uid),
     }
 
 
-def _user(number: int) -> str:
+def _user_name(uid: int) -> str:
     try:
-        return pwd.getpwuid(number).pw_name
+        return pwd.getpwuid(uid).pw_name
     except KeyError:
-        return str(number)
+        return str(uid)
 
 
-def _group(number: int) -> str:
+def _group_name(gid: int) -> str:
     try:
-        return grp.getgrgid(number).gr_name
+        return grp.getgrgid(gid).gr_name
     except KeyError:
-        return str(number)
+        return str(gid)

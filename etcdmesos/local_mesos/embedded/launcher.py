@@ -1,7 +1,6 @@
-"""Containers outlive the daemon of their agent, and never the process that runs the embedded Mesos.
+"""Runs containers as real processes in their own sessions, and provides the command executor.
 
-They are real processes, in sessions of their own.  One kind is run by Mesos itself: the executor of
-command tasks.
+Containers outlive their agent's daemon, but never the process that hosts the embedded Mesos.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ class Container:
 
     @property
     def running(self) -> bool:
-        """Has its first process not ended?"""
+        """Return whether the container's first process is still running."""
         return not self.exited.done()
 
 
@@ -56,7 +55,7 @@ class Containers:
     def start(
         self, arguments: Sequence[str], environment: Mapping[str, str], sandbox: Path
     ) -> Container:
-        """Start a process in its sandbox; OSError if there is no such program."""
+        """Start a process in its sandbox.  Raises OSError if it cannot be executed."""
         with (
             open(sandbox / "stdout", "ab") as stdout,
             open(sandbox / "stderr", "ab") as stderr,
@@ -77,27 +76,30 @@ class Containers:
         exited: asyncio.Future[int] = loop.create_future()
         container = self._running[process.pid] = Container(process.pid, sandbox, exited)
         watcher = threading.Thread(
-            target=self._wait, args=(process, container, loop), name="container", daemon=True
+            target=self._wait_for_exit,
+            args=(process, container, loop),
+            name="container",
+            daemon=True,
         )
         watcher.start()
         return container
 
-    def _wait(
+    def _wait_for_exit(
         self,
         process: subprocess.Popen[bytes],
         container: Container,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
-        # A thread per container: pidfd is not to be had on every kernel and sandbox.
+        # Each container has its own thread, because not every kernel and sandbox supports pidfd.
         code = process.wait()
         status = -code if code < 0 else code << 8
-        # What is left of the container goes with its first process, as with Mesos.
+        # As in Mesos, the exit of the first process kills the rest of the container.
         process_tree.kill({process.pid})
-        # A closed loop means that nobody waits any more.
+        # The loop is closed if the embedded Mesos has stopped meanwhile.
         with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(self._ended, container, status)
+            loop.call_soon_threadsafe(self._on_exit, container, status)
 
-    def _ended(self, container: Container, status: int) -> None:
+    def _on_exit(self, container: Container, status: int) -> None:
         del self._running[container.pid]
         if self._watchdog is not None:
             self._watchdog.ended(container.pid)
@@ -105,7 +107,7 @@ class Containers:
             container.exited.set_result(status)
 
     async def destroy(self, container: Container) -> int:
-        """SIGKILL the whole container and wait for its end; its wait status."""
+        """Kill the whole container, wait for it to exit, and return its wait status."""
         if container.running:
             await asyncio.to_thread(process_tree.kill, {container.pid})
         return await container.exited
@@ -113,14 +115,16 @@ class Containers:
     async def destroy_under(self, directory: Path) -> None:
         """Destroy the containers with a sandbox under this directory."""
         running = list(self._running.values())
-        chosen = [one for one in running if directory in one.sandbox.parents]
-        await asyncio.gather(*(self.destroy(one) for one in chosen))
+        matching = [container for container in running if directory in container.sandbox.parents]
+        await asyncio.gather(*(self.destroy(container) for container in matching))
 
     async def stop(self) -> None:
-        """End everything that is left, and the watchdog."""
+        """Kill all remaining containers, and stop the watchdog."""
         running = list(self._running.values())
-        marks = (f"{self._work_dir}{os.sep}",)
-        await asyncio.to_thread(process_tree.kill, {one.pid for one in running}, marks)
+        directories = (f"{self._work_dir}{os.sep}",)
+        await asyncio.to_thread(
+            process_tree.kill, {container.pid for container in running}, directories
+        )
         for container in running:
             await container.exited
         if self._watchdog is not None:
@@ -132,7 +136,7 @@ DEFAULT_KILL_GRACE_SECONDS = 3.0
 
 
 def outcome(wait_status: int) -> str:
-    """How Mesos words the end of a command."""
+    """Return Mesos' status message for a command that exited with `wait_status`."""
     if os.WIFSIGNALED(wait_status):
         name = signal.strsignal(os.WTERMSIG(wait_status))
         return f"Command terminated with signal {name}"
@@ -140,7 +144,7 @@ def outcome(wait_status: int) -> str:
 
 
 class CommandExecutor:
-    """Runs one command task.  For its agent it is process and stream at once."""
+    """Runs one command task.  The agent uses it as both the executor's process and its stream."""
 
     def __init__(
         self,
@@ -160,85 +164,90 @@ class CommandExecutor:
         self._task = executor.first.info
         self._agent: Agent | None = None
         self._unacknowledged: list[Json] = []
-        self._killed = self._destroyed = self._over = False
-        self._jobs = [asyncio.create_task(self._watch())]
+        self._killed = self._destroyed = self._command_exited = False
+        self._jobs = [asyncio.create_task(self._report_command_exit())]
 
     @property
     def running(self) -> bool:
-        """Whether it has still something to say."""
+        """Return whether the executor runs.  It exits once its final update is acknowledged."""
         return not self.ended.done()
 
     def subscribe(self, agent: Agent) -> None:
-        """Speak to this life of the agent from now on; what the last one did not take, too."""
-        self._agent, self.closed = agent, False
+        """Subscribe to a new run of the agent, and resend the unacknowledged updates."""
+        self._agent = agent
+        self.closed = False
         updates = [{"status": status} for status in self._unacknowledged]
-        named = {"unacknowledged_tasks": [self._task], "unacknowledged_updates": updates}
-        agent.do(agent.calls.subscribe, self._executor, named, self)
+        body = {"unacknowledged_tasks": [self._task], "unacknowledged_updates": updates}
+        agent.do(agent.calls.subscribe, self._executor, body, self)
 
     def send(self, event: Json) -> None:
-        """Take an event of the executor API."""
+        """Handle an executor API event that the agent sends to this executor."""
         if event["type"] == "LAUNCH":
-            self._say("TASK_STARTING")
-            self._say("TASK_RUNNING")
+            self._send_update("TASK_STARTING")
+            self._send_update("TASK_RUNNING")
         elif event["type"] == "KILL":
             self._kill(event["kill"].get("kill_policy"))
         elif event["type"] == "SHUTDOWN":
             self._kill(None)
         elif event["type"] == "ACKNOWLEDGED":
             uuid = event["acknowledged"]["uuid"]
-            self._unacknowledged = [one for one in self._unacknowledged if one["uuid"] != uuid]
-            if self._over and not self._unacknowledged:
-                self._end(0)
+            self._unacknowledged = [
+                status for status in self._unacknowledged if status["uuid"] != uuid
+            ]
+            if self._command_exited and not self._unacknowledged:
+                self._exit(0)
 
     def close(self) -> None:
-        """The agent's daemon is gone, or will hear nothing more."""
+        """Mark the stream closed.  Updates are then kept until the next subscription."""
         self.closed = True
 
     def stop(self) -> None:
-        """Everything stops: wait for nothing any more."""
+        """Cancel the background tasks, because the embedded Mesos is stopping."""
         for job in self._jobs:
             job.cancel()
 
     async def destroy(self) -> None:
-        """SIGKILL of it and its command: it says no more."""
+        """Kill the command and this executor, without a further status update."""
         self._destroyed = True
-        self._end(await self._containers.destroy(self._container))
+        self._exit(await self._containers.destroy(self._container))
 
-    def _end(self, wait_status: int) -> None:
+    def _exit(self, wait_status: int) -> None:
         if not self.ended.done():
             self.ended.set_result(wait_status)
 
     def _kill(self, policy: Json | None) -> None:
-        if self._killed or self._over:
+        if self._killed or self._command_exited:
             return
         self._killed = True
         if tasks.capable(self._executor.framework_info, "TASK_KILLING_STATE"):
-            self._say("TASK_KILLING")
+            self._send_update("TASK_KILLING")
         period = (policy or self._task.get("kill_policy", {})).get("grace_period")
         seconds = period["nanoseconds"] / 1e9 if period else DEFAULT_KILL_GRACE_SECONDS
         self._jobs.append(asyncio.create_task(self._terminate(seconds)))
 
     async def _terminate(self, grace_seconds: float) -> None:
-        found = await asyncio.to_thread(process_tree.members, {self.pid})
-        # The shell first: after its child it would exit by itself, and tell of that.
-        for pid in sorted(found, key=lambda pid: pid != self.pid):
+        """Send SIGTERM to the command's processes, and SIGKILL after the grace period."""
+        pids = await asyncio.to_thread(process_tree.members, {self.pid})
+        # Signal the shell first.  If its child died first, the shell would report an exit code
+        # instead of the signal.
+        for pid in sorted(pids, key=lambda pid: pid != self.pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)
         await asyncio.wait([self._container.exited], timeout=grace_seconds)
         await self._containers.destroy(self._container)
 
-    async def _watch(self) -> None:
+    async def _report_command_exit(self) -> None:
         wait_status = await asyncio.shield(self._container.exited)
         if self._destroyed:
             return
-        self._over = True
+        self._command_exited = True
         if self._killed:
             state = "TASK_KILLED"
         else:
             state = "TASK_FINISHED" if wait_status == 0 else "TASK_FAILED"
-        self._say(state, outcome(wait_status))
+        self._send_update(state, outcome(wait_status))
 
-    def _say(self, state: str, message: str | None = None) -> None:
+    def _send_update(self, state: str, message: str | None = None) -> None:
         status = tasks.status(
             self._executor.first.id,
             state,

@@ -1,7 +1,7 @@
-"""What is sent between an agent and the master arrives in order, or not at all.
+"""In-process connections between agents and the master, and the real clock for the model.
 
-Here are those connections and the clock, for rules that know no sockets.  Connections are cut and
-healed at will, and the control API drops and delays what is said; nothing here knows what it means.
+The control API can cut a connection, and drop or delay single messages.  All other messages arrive
+in order.  This module does not interpret them.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Direction = Literal["to_agent", "to_master", "to_scheduler"]
 
 
 class LoopClock:
-    """The time of day, which nobody sets back, and the timers of the event loop."""
+    """A wall clock that never goes backwards, with the event loop's timers."""
 
     def __init__(self) -> None:
         self._origin = time.time() - time.monotonic()
@@ -30,11 +30,11 @@ class LoopClock:
     def call_after(
         self, delay: float, function: Callable[..., object], *arguments: Any
     ) -> asyncio.Handle:
-        """Call `function(*arguments)` in `delay` seconds, never from here."""
+        """Call `function(*arguments)` in `delay` seconds, and never synchronously."""
         loop = asyncio.get_running_loop()
         if delay > 0:
             return loop.call_later(delay, function, *arguments)
-        # In the order in which it was asked for.
+        # Unlike call_later, call_soon keeps calls in order.
         return loop.call_soon(function, *arguments)
 
 
@@ -47,12 +47,12 @@ class _Rule:
     delay: float | None
 
     def takes(self, kind: str, direction: Direction, agent: str | None) -> bool:
-        alike = self.kind in ("*", kind) and self.direction == direction
-        return alike and self.count > 0 and self.agent in (None, agent)
+        same_message = self.kind in ("*", kind) and self.direction == direction
+        return same_message and self.count > 0 and self.agent in (None, agent)
 
 
 class Disturbances:
-    """Rules set over the control API: drop or delay the next so many messages of a kind."""
+    """Rules from the control API that drop or delay the next messages of a kind."""
 
     def __init__(self) -> None:
         self._rules: list[_Rule] = []
@@ -60,17 +60,17 @@ class Disturbances:
     def add(
         self, kind: str, direction: Direction, agent: str | None, count: int, delay: float | None
     ) -> None:
-        """Disturb the next `count` messages: dropped, or late by `delay` seconds."""
+        """Delay the next `count` messages by `delay` seconds, or drop them if it is None."""
         self._rules.append(_Rule(kind, direction, agent, count, delay))
 
     def clear(self) -> int:
-        """Forget all rules; how many there were."""
+        """Remove all rules, and return how many there were."""
         count = len(self._rules)
         self._rules.clear()
         return count
 
     def pending(self) -> list[Json]:
-        """The rules that are not used up."""
+        """Return the rules that are not used up."""
         return [vars(rule) for rule in self._rules]
 
     def deliver(
@@ -81,19 +81,19 @@ class Disturbances:
         function: Callable[[Any], object],
         message: Any,
     ) -> None:
-        """Call `function(message)`: at once, late, or not at all."""
-        delay = self._verdict(kind, direction, agent)
+        """Call `function(message)` now, unless a rule delays or drops the message."""
+        delay = self._consume_rule(kind, direction, agent)
         if delay == 0:
             function(message)
         elif delay is not None:
             asyncio.get_running_loop().call_later(delay, function, message)
 
-    def _verdict(self, kind: str, direction: Direction, agent: str | None) -> float | None:
-        """Seconds by which to delay this message, or None to drop it."""
+    def _consume_rule(self, kind: str, direction: Direction, agent: str | None) -> float | None:
+        """Apply the first matching rule.  Return the delay in seconds, or None for a drop."""
         for rule in self._rules:
             if rule.takes(kind, direction, agent):
                 rule.count -= 1
-                self._rules = [one for one in self._rules if one.count > 0]
+                self._rules = [other for other in self._rules if other.count > 0]
                 return rule.delay
         return 0.0
 
@@ -107,29 +107,29 @@ class End:
         self.on_end: Callable[[], None] | None = None
         self.closed = False
         self.hear: Callable[[Any], object] = lambda _message: None
-        """Told what the other end sends."""
+        """The callback for messages from the peer."""
         self._send = send
 
     def send(self, message: Any) -> None:
-        """Nothing arrives once either end is closed."""
+        """Send a message to the peer.  It is lost if either end is closed."""
         if not self.closed:
-            self._send(message, self._arrive)
+            self._send(message, self._deliver_to_peer)
 
-    def _arrive(self, message: Any) -> None:
-        asyncio.get_running_loop().call_soon(self.other._take, message)
+    def _deliver_to_peer(self, message: Any) -> None:
+        asyncio.get_running_loop().call_soon(self.other._receive, message)
 
-    def _take(self, message: Any) -> None:
+    def _receive(self, message: Any) -> None:
         if not self.closed:
             self.hear(message)
 
     def close(self) -> None:
-        """The other end hears of it, after what was sent before."""
+        """Close this end.  The peer notices after it has received the earlier messages."""
         if not self.closed:
             self.closed = True
             asyncio.get_running_loop().call_soon(self.other.end)
 
     def end(self) -> None:
-        """The connection is no more, whoever ended it."""
+        """Close this end and call `on_end`, because the peer closed or the link was cut."""
         if not self.closed:
             self.closed = True
             if self.on_end is not None:
@@ -137,7 +137,7 @@ class End:
 
 
 class Link:
-    """The way from one agent to whoever leads; has one connection at a time."""
+    """The network path from one agent to the leading master."""
 
     def __init__(self, agent_name: str, disturbances: Disturbances) -> None:
         self.up = True
@@ -145,21 +145,29 @@ class Link:
         self._disturbances = disturbances
         self._ends: tuple[End, ...] = ()
 
-    def connect(self, agent: Callable[[Any], object], master: Callable[[End, Any], object]) -> End:
-        """The agent's end of a new connection.  Both say what they do with what they hear; the
-        master is also told over which connection that came."""
-        here, there = End(partial(self._send, "to_master")), End(partial(self._send, "to_agent"))
-        here.other, there.other = there, here
-        here.hear, there.hear = agent, partial(master, there)
-        self._ends = (*(end for end in self._ends if not end.closed), here, there)
-        return here
+    def connect(
+        self,
+        deliver_to_agent: Callable[[Any], object],
+        deliver_to_master: Callable[[End, Any], object],
+    ) -> End:
+        """Open a connection, and return the agent's end.
+
+        The callbacks receive each side's messages.  The master's also gets the master's end.
+        """
+        agent_end = End(partial(self._send, "to_master"))
+        master_end = End(partial(self._send, "to_agent"))
+        agent_end.other, master_end.other = master_end, agent_end
+        agent_end.hear = deliver_to_agent
+        master_end.hear = partial(deliver_to_master, master_end)
+        self._ends = (*(end for end in self._ends if not end.closed), agent_end, master_end)
+        return agent_end
 
     def _send(self, direction: Direction, message: Any, arrive: Callable[[Any], object]) -> None:
         kind = type(message).__name__
         self._disturbances.deliver(kind, direction, self._agent_name, arrive, message)
 
     def cut(self) -> None:
-        """What is on its way is lost; both sides notice."""
+        """Break all connections.  Messages in transit are lost, and both sides notice."""
         ends, self._ends = self._ends, ()
         for end in ends:
             end.end()

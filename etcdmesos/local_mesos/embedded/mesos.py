@@ -1,7 +1,6 @@
-"""The whole embedded Mesos: one master, N agents, their links, the control listener.
+"""The whole embedded Mesos: one master, N agents, their links, and the control listener.
 
-Puts the daemons together and does to them what the control API asks: kill, freeze, cut, bring back,
-fail over.  How a daemon behaves is not decided here.
+This module assembles the daemons, and kills, partitions and restarts them for the control API.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _log = get_logger(__name__)
 
 @dataclass
 class Place:
-    """Where one agent lives: its machine, so to say, whether the daemon runs or not."""
+    """An agent's disk, network link and containers, which outlive the agent process."""
 
     disk: AgentDisk
     link: Link
@@ -40,7 +39,7 @@ class Place:
 
     @property
     def state(self) -> str:
-        """One word for the control API."""
+        """Return the agent's state as the control API reports it."""
         if self.agent is None:
             return "down"
         if self.agent.paused:
@@ -66,7 +65,7 @@ class EmbeddedMesos:
         self._clock = LoopClock()
         # Mesos shuffles agents; this decides nothing secret.
         self._random = Random(self.options.seed)  # noqa: S311
-        self._dying: set[asyncio.Task[None]] = set()
+        self._kill_tasks: set[asyncio.Task[None]] = set()
         self._registry = Registry()
         self._port = self.options.master_port
         self.leader = self._new_master()
@@ -77,10 +76,11 @@ class EmbeddedMesos:
             )
         self._control = Control(self, self.options.effective_control_port())
         for number in range(1, self.options.agents + 1):
-            self._add_place(number)
+            self._add_machine(number)
 
-    def _add_place(self, number: int) -> None:
-        name, options = f"agent{number}", self.options
+    def _add_machine(self, number: int) -> None:
+        name = f"agent{number}"
+        options = self.options
         disk = AgentDisk(info=options.agent_info(number), total=options.total(number))
         link = Link(name, self.disturbances)
         containerizer = Containerizer(
@@ -93,12 +93,13 @@ class EmbeddedMesos:
         self.places[name] = Place(disk, link, containerizer)
 
     def _connect(self, name: str) -> End | None:
-        """A connection from that agent to the leading master; None if nobody answers."""
-        place, master = self.places[name], self.leader
-        agent = place.agent
-        if agent is None or not place.link.up or not master.listening:
+        """Connect the agent to the leading master.  Return None if either or their link is down."""
+        machine = self.places[name]
+        master = self.leader
+        agent = machine.agent
+        if agent is None or not machine.link.up or not master.listening:
             return None
-        return place.link.connect(
+        return machine.link.connect(
             lambda message: agent.do(agent.hear, message),
             lambda end, message: master.do(master.hear, end, message),
         )
@@ -117,25 +118,25 @@ class EmbeddedMesos:
 
     @property
     def master(self) -> str:
-        """host:port of the master."""
+        """Return the leading master's host:port."""
         return f"{HOST}:{self.leader.port}"
 
     @property
     def control(self) -> str:
-        """The URL of the control API."""
+        """Return the URL of the control API."""
         return f"http://{HOST}:{self._control.port}"
 
     @property
     def agents(self) -> dict[str, str]:
-        """host:port of each agent by name."""
-        infos = {name: place.disk.info for name, place in self.places.items()}
+        """Return each agent's host:port, by name."""
+        infos = {name: machine.disk.info for name, machine in self.places.items()}
         return {name: f"{info['hostname']}:{info['port']}" for name, info in infos.items()}
 
     async def start(self) -> None:
         """Start everything; on failure nothing is left running."""
         self.work_dir.mkdir(parents=True, exist_ok=True)
-        for place in self.places.values():
-            place.containerizer.clear()
+        for machine in self.places.values():
+            machine.containerizer.clear()
         try:
             self.containers.start_watchdog()
             await self.leader.lead()
@@ -145,7 +146,7 @@ class EmbeddedMesos:
             await self._control.start()
             for name in self.places:
                 await self.start_agent(name)
-            while any(p.agent and p.agent.master is None for p in self.places.values()):
+            while any(m.agent and m.agent.master is None for m in self.places.values()):
                 await asyncio.sleep(0.001)
         except BaseException:
             await self.stop()
@@ -158,75 +159,76 @@ class EmbeddedMesos:
         if self._contenders is not None:
             await self._contenders.stop()
         await self.containers.stop()
-        for place in self.places.values():
-            place.containerizer.stop()
+        for machine in self.places.values():
+            machine.containerizer.stop()
 
     async def start_agent(self, name: str) -> None:
-        """Start an agent's daemon; it recovers what the one before it left."""
-        place = self.places[name]
-        place.agent = Agent(
+        """Start an agent's daemon, which recovers the state of its previous run."""
+        machine = self.places[name]
+        machine.agent = Agent(
             self._clock,
             self._random,
             self.options.agent_settings(),
-            place.disk,
-            place.containerizer,
+            machine.disk,
+            machine.containerizer,
             self.master,
-            aborted=lambda: self._aborted(name),
+            aborted=lambda: self._on_agent_aborted(name),
         )
-        await place.agent.start()
+        await machine.agent.start()
 
     async def kill_agent(self, name: str) -> None:
-        """SIGKILL of the daemon; its containers live on."""
-        place = self.places[name]
-        agent, place.agent = place.agent, None
+        """Kill the agent's daemon.  Its containers keep running."""
+        machine = self.places[name]
+        agent, machine.agent = machine.agent, None
         if agent is not None:
             await agent.stop()
 
-    def _aborted(self, name: str) -> None:
-        """An agent's daemon dies of its own."""
+    def _on_agent_aborted(self, name: str) -> None:
+        """Log Mesos' crash message, and kill the agent in the background."""
         _log.error("%s aborted: Try::get() but state == ERROR: Not a valid UUID", name)
-        dying = asyncio.create_task(self.kill_agent(name))
-        self._dying.add(dying)
-        dying.add_done_callback(self._dying.discard)
+        kill_task = asyncio.create_task(self.kill_agent(name))
+        self._kill_tasks.add(kill_task)
+        kill_task.add_done_callback(self._kill_tasks.discard)
 
     async def destroy_containers(self, name: str) -> None:
-        """SIGKILL of everything that runs on an agent."""
+        """Kill every container on the agent."""
         await self.containers.destroy_under(self.places[name].containerizer.work_dir)
 
     def cut(self, name: str) -> None:
-        """Part an agent from the master."""
+        """Partition the agent from the master."""
         link = self.places[name].link
         link.up = False
         link.cut()
 
     def heal(self, name: str) -> None:
-        """Join them again; the agent registers once more."""
-        place = self.places[name]
-        if not place.link.up:
-            place.link.up = True
-            if place.agent is not None:
-                place.agent.do(place.agent.hold_off, 0.0)
+        """End the agent's partition, and make it register again."""
+        machine = self.places[name]
+        if not machine.link.up:
+            machine.link.up = True
+            if machine.agent is not None:
+                machine.agent.do(machine.agent.hold_off, 0.0)
 
     async def fail_over(
         self, *, session: float, down: float, recovery: float, agents_after: float
     ) -> str:
-        """Another master leads; the new id.  Without `masters` in ZooKeeper at the same address.
+        """Replace the leading master, and return the new master's ID.
 
-        The dead one's znode stays for `session` seconds, and nobody else leads meanwhile.
-        Refused for `down` seconds, 503 to schedulers for `recovery`, and agents come
-        back `agents_after` seconds after that.
+        The new master has the same address, unless several `masters` contend in ZooKeeper.  The old
+        znode blocks the election for `session` seconds.  Then connections are refused for `down`
+        seconds, and schedulers get 503 for `recovery` seconds.  Agents reregister `agents_after`
+        seconds after that.
         """
         await self.leader.stop()
-        for place in self.places.values():
-            place.link.cut()
+        for machine in self.places.values():
+            machine.link.cut()
         if self._contenders is not None:
             await asyncio.sleep(session)
             self._port = await self._contenders.hand_over()
         leader = self.leader = self._new_master()
         await asyncio.sleep(down)
-        for place in self.places.values():
-            if place.agent is not None:
-                place.agent.do(place.agent.hold_off, recovery + agents_after)
+        for machine in self.places.values():
+            if machine.agent is not None:
+                machine.agent.do(machine.agent.hold_off, recovery + agents_after)
         await leader.lead(recovery)
         if self._contenders is not None:
             await self._contenders.rejoin()
@@ -235,9 +237,9 @@ class EmbeddedMesos:
 
 @contextlib.contextmanager
 def running(work_dir: str | Path, **options: Any) -> Iterator[EmbeddedMesos]:
-    """Run an EmbeddedMesos with these options while the block lasts, in a thread of its own.
+    """Run an EmbeddedMesos on its own thread for the duration of the `with` block.
 
-    Errors of its constructor and of `start` come out here.
+    Errors from its constructor and from `start` propagate to the caller.
     """
     mesos = EmbeddedMesos(work_dir, **options)
     with event_loop() as wait_for:

@@ -18,7 +18,7 @@ Json = dict[str, Any]
 
 
 class OperatorApi:
-    """The endpoint of one master."""
+    """Serves the operator API of one master."""
 
     def __init__(
         self,
@@ -28,24 +28,24 @@ class OperatorApi:
         metrics: Callable[[], dict[str, float]],
     ) -> None:
         self._leader = master
-        self._books = master.books
+        self._records = master.books
         self._info = info
         self._flags = flags
         self._metrics = metrics
-        self._answers: dict[str, Callable[[], Json | None]] = {
+        self._read_handlers: dict[str, Callable[[], Json | None]] = {
             "GET_HEALTH": lambda: {"healthy": True},
             "GET_VERSION": lambda: {"version_info": VERSION_INFO},
-            "GET_MASTER": self._master,
-            "GET_FLAGS": lambda: {"flags": _pairs(self._flags())},
-            "GET_METRICS": lambda: {"metrics": _pairs(self._metrics())},
+            "GET_MASTER": self._get_master,
+            "GET_FLAGS": lambda: {"flags": _name_value_list(self._flags())},
+            "GET_METRICS": lambda: {"metrics": _name_value_list(self._metrics())},
             "GET_LOGGING_LEVEL": lambda: {"level": 0},
-            "GET_STATE": self._state,
-            "GET_TASKS": self._tasks,
-            "GET_AGENTS": self._agents,
-            "GET_FRAMEWORKS": self._frameworks,
-            "GET_EXECUTORS": self._executors,
+            "GET_STATE": self._get_state,
+            "GET_TASKS": self._get_tasks,
+            "GET_AGENTS": self._get_agents,
+            "GET_FRAMEWORKS": self._get_frameworks,
+            "GET_EXECUTORS": self._get_executors,
             "GET_OPERATIONS": dict,
-            "GET_ROLES": self._roles,
+            "GET_ROLES": self._get_roles,
             "GET_WEIGHTS": lambda: None,
             "GET_QUOTA": lambda: {"status": {}},
             "GET_MAINTENANCE_STATUS": lambda: {"status": {}},
@@ -59,11 +59,11 @@ class OperatorApi:
         try:
             headers = request.headers
             calls.check_media_types(headers.get("content-type"), headers.get("accept"))
-            return self._answer(calls.parse(await request.body()))
+            return self._handle_call(calls.parse(await request.body()))
         except Refused as refusal:
             return answer(refusal.status, refusal.text)
 
-    def _answer(self, call: Json) -> Response:
+    def _handle_call(self, call: Json) -> Response:
         kind = call.get("type")
         if kind == "SUBSCRIBE":
             return self._subscribe()
@@ -71,36 +71,36 @@ class OperatorApi:
             return self._teardown(call)
         if kind == "MARK_AGENT_GONE":
             return self._mark_agent_gone(call)
-        if not isinstance(kind, str) or kind not in self._answers:
+        if not isinstance(kind, str) or kind not in self._read_handlers:
             text = "Failed to validate master::Call: Expecting 'type' to be present"
             raise Refused(400, text)
-        body = self._answers[kind]()
-        shown: Json = {"type": kind} if body is None else {"type": kind, kind.lower(): body}
-        response = Response(to_json(shown))
+        body = self._read_handlers[kind]()
+        result: Json = {"type": kind} if body is None else {"type": kind, kind.lower(): body}
+        response = Response(to_json(result))
         response.headers["content-type"] = "application/json"
         return response
 
     def _subscribe(self) -> Response:
         stream = EventStream()
         interval = self._leader.settings.heartbeat_interval
-        body = {"get_state": self._state(), "heartbeat_interval_seconds": interval}
+        body = {"get_state": self._get_state(), "heartbeat_interval_seconds": interval}
         stream.send({"type": "SUBSCRIBED", "subscribed": body})
         self._leader.observers.append(stream)
-        self._beat(stream)
+        self._send_heartbeats(stream)
         return stream
 
-    def _beat(self, stream: EventStream) -> None:
+    def _send_heartbeats(self, stream: EventStream) -> None:
         if not stream.closed:
             stream.send({"type": "HEARTBEAT"})
             interval = self._leader.settings.heartbeat_interval
-            self._leader.after(interval, self._beat, stream)
+            self._leader.after(interval, self._send_heartbeats, stream)
 
     def _teardown(self, call: Json) -> Response:
         if not calls.present(call, "teardown.framework_id"):
             text = "Failed to validate master::Call: Expecting 'teardown' to be present"
             raise Refused(400, text)
         framework_id = calls.identifier(call["teardown"]["framework_id"])
-        framework = self._books.frameworks.get(framework_id)
+        framework = self._records.frameworks.get(framework_id)
         if framework is None:
             raise Refused(400, "No framework found with specified ID")
         self._leader.frameworks.remove(framework)
@@ -112,81 +112,87 @@ class OperatorApi:
             raise Refused(400, text)
         agent_id = calls.identifier(call["mark_agent_gone"]["agent_id"])
         self._leader.agents.mark_gone(agent_id)
-        if agent_id not in self._books.registry.gone:
+        if agent_id not in self._records.registry.gone:
             raise Refused(404, f"Agent '{agent_id}' not found")
         return answer(200)
 
-    def _master(self) -> Json:
-        started = self._books.start_time
+    def _get_master(self) -> Json:
+        started = self._records.start_time
         return {"master_info": self._info(), "start_time": started, "elected_time": started}
 
-    def _state(self) -> Json:
+    def _get_state(self) -> Json:
         return {
-            "get_tasks": self._tasks(),
-            "get_executors": self._executors(),
-            "get_frameworks": self._frameworks(),
-            "get_agents": self._agents(),
+            "get_tasks": self._get_tasks(),
+            "get_executors": self._get_executors(),
+            "get_frameworks": self._get_frameworks(),
+            "get_agents": self._get_agents(),
         }
 
-    def _tasks(self) -> Json:
-        books = self._books
-        every = [*books.frameworks.values(), *books.completed_frameworks.values()]
-        living = [task for one in every for _, task in books.tasks_of(one.id)]
+    def _get_tasks(self) -> Json:
+        records = self._records
+        frameworks = [*records.frameworks.values(), *records.completed_frameworks.values()]
+        active = [task for framework in frameworks for _, task in records.tasks_of(framework.id)]
         return {
-            "tasks": [task.for_operator() for task in living],
+            "tasks": [task.for_operator() for task in active],
             "unreachable_tasks": [
-                task.for_operator() for one in every for task in one.unreachable.values()
+                task.for_operator()
+                for framework in frameworks
+                for task in framework.unreachable.values()
             ],
-            "completed_tasks": [task.for_operator() for one in every for task in one.completed],
+            "completed_tasks": [
+                task.for_operator() for framework in frameworks for task in framework.completed
+            ],
         }
 
-    def _agents(self) -> Json:
-        books = self._books
+    def _get_agents(self) -> Json:
+        records = self._records
         return {
-            "agents": [one.for_operator()["agent"] for one in books.agents.values()],
-            "recovered_agents": [one.info for one in books.recovered.values()],
+            "agents": [agent.for_operator()["agent"] for agent in records.agents.values()],
+            "recovered_agents": [agent.info for agent in records.recovered.values()],
         }
 
-    def _frameworks(self) -> Json:
-        books = self._books
-        completed = books.completed_frameworks.values()
+    def _get_frameworks(self) -> Json:
+        records = self._records
+        completed = records.completed_frameworks.values()
         return {
             "frameworks": [
                 {
-                    **one.for_operator(),
+                    **framework.for_operator(),
                     "allocated_resources": [],
                     "offered_resources": [],
                     "offer_constraints": {},
                 }
-                for one in books.frameworks.values()
+                for framework in records.frameworks.values()
             ],
             "completed_frameworks": [
-                {**one.for_operator(), "offer_constraints": {}} for one in completed
+                {**framework.for_operator(), "offer_constraints": {}} for framework in completed
             ],
         }
 
-    def _executors(self) -> Json:
+    def _get_executors(self) -> Json:
         return {
             "executors": [
                 {"executor_info": info, "agent_id": {"value": agent.id}}
-                for agent in self._books.agents.values()
+                for agent in self._records.agents.values()
                 for info, _ in agent.executors.values()
             ]
         }
 
-    def _roles(self) -> Json:
-        frameworks = self._books.frameworks.values()
-        roles = sorted({role for one in frameworks for role in one.roles})
-        shown = [
+    def _get_roles(self) -> Json:
+        frameworks = self._records.frameworks.values()
+        roles = sorted({role for framework in frameworks for role in framework.roles})
+        result = [
             {
                 "name": role,
                 "weight": 1.0,
-                "frameworks": [{"value": one.id} for one in frameworks if role in one.roles],
+                "frameworks": [
+                    {"value": framework.id} for framework in frameworks if role in framework.roles
+                ],
             }
             for role in roles
         ]
-        return {"roles": shown} if shown else {}
+        return {"roles": result} if result else {}
 
 
-def _pairs(values: dict[str, Any]) -> list[Json]:
+def _name_value_list(values: dict[str, Any]) -> list[Json]:
     return [{"name": name, "value": value} for name, value in values.items()]

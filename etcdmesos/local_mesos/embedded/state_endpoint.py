@@ -1,4 +1,4 @@
-"""The master's JSON for readers: /state, /slaves, /frameworks, /tasks, /state-summary."""
+"""Builds the JSON of the master's /state, /slaves, /frameworks, /tasks and /state-summary."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from etcdmesos.local_mesos.options import short_attributes
 
 Json = dict[str, Any]
 
-_COUNTED = (
+_COUNTED_STATES = (
     "TASK_STAGING",
     "TASK_STARTING",
     "TASK_RUNNING",
@@ -34,24 +34,24 @@ _COUNTED = (
 )
 
 
-def _traits(info: Like) -> Json:
-    """An agent's attributes, as the short object, and its domain, if it names one."""
-    traits: Json = {"attributes": short_attributes(info.get("attributes", []))}
-    return {**traits, "domain": info["domain"]} if "domain" in info else traits
+def _attributes_and_domain(info: Like) -> Json:
+    """Return an agent's attributes in their short form, and its domain if it has one."""
+    fields: Json = {"attributes": short_attributes(info.get("attributes", []))}
+    return {**fields, "domain": info["domain"]} if "domain" in info else fields
 
 
-def slave(books: Books, agent: AgentRecord) -> Json:
-    """One registered agent."""
-    shown = {
+def slave(records: Books, agent: AgentRecord) -> Json:
+    """Return a registered agent as /state lists it."""
+    result = {
         "id": agent.id,
         "hostname": agent.hostname,
         "port": agent.info["port"],
-        **_traits(agent.info),
+        **_attributes_and_domain(agent.info),
         "pid": agent.pid,
         "registered_time": agent.registered_time,
         "resources": resources.summary(agent.total),
         "used_resources": resources.summary(agent.used()),
-        "offered_resources": resources.summary(books.offered(agent.id)),
+        "offered_resources": resources.summary(records.offered(agent.id)),
         **reservations(agent.total),
         "active": agent.connected,
         "deactivated": False,
@@ -59,15 +59,15 @@ def slave(books: Books, agent: AgentRecord) -> Json:
         "capabilities": CAPABILITIES,
     }
     if agent.reregistered_time is not None:
-        shown["reregistered_time"] = agent.reregistered_time
-    return shown
+        result["reregistered_time"] = agent.reregistered_time
+    return result
 
 
-def slave_full(books: Books, agent: AgentRecord) -> Json:
-    """One registered agent as /slaves shows it."""
-    offered = books.offered(agent.id)
+def slave_full(records: Books, agent: AgentRecord) -> Json:
+    """Return a registered agent as /slaves lists it, with its resources in full."""
+    offered = records.offered(agent.id)
     return {
-        **slave(books, agent),
+        **slave(records, agent),
         **reservations_full(agent.total),
         "used_resources_full": resources.render(agent.used(), role="*", allocated=True),
         "offered_resources_full": resources.render(offered, role="*", allocated=True),
@@ -75,88 +75,88 @@ def slave_full(books: Books, agent: AgentRecord) -> Json:
 
 
 def by_role(amount: Resources) -> Json:
-    """What is reserved, for each role."""
+    """Return a summary of the reserved resources for each role."""
     return {role: resources.summary(part) for role, part in amount.reserved.items()}
 
 
-def reservations(whole: Resources) -> Json:
-    """What of an agent's resources is reserved, and the rest."""
-    unreserved = resources.summary(whole.unreserved)
-    return {"reserved_resources": by_role(whole), "unreserved_resources": unreserved}
+def reservations(total: Resources) -> Json:
+    """Return summaries of an agent's reserved and unreserved resources."""
+    unreserved = resources.summary(total.unreserved)
+    return {"reserved_resources": by_role(total), "unreserved_resources": unreserved}
 
 
-def reservations_full(whole: Resources) -> Json:
-    """The same with everything that is known of them."""
-    reserved = whole.reserved.items()
+def reservations_full(total: Resources) -> Json:
+    """Return an agent's reserved and unreserved resources as full `Resource` lists."""
+    reserved = total.reserved.items()
     return {
         "reserved_resources_full": {r: resources.render(part, role="*") for r, part in reserved},
-        "unreserved_resources_full": resources.render(whole.unreserved, role="*"),
+        "unreserved_resources_full": resources.render(total.unreserved, role="*"),
     }
 
 
-def recovered_slaves(books: Books) -> list[Json]:
-    """Agents of the registry a new master still waits for."""
-    return [_departed(*one) for one in books.recovered.items()]
+def recovered_slaves(records: Books) -> list[Json]:
+    """Return the registry's agents that have not yet reregistered with a new master."""
+    return [_recovered_slave(*entry) for entry in records.recovered.items()]
 
 
-def _departed(agent_id: str, one: Departed) -> Json:
+def _recovered_slave(agent_id: str, entry: Departed) -> Json:
     return {
         "id": agent_id,
-        "hostname": one.info["hostname"],
-        "port": one.info["port"],
-        **_traits(one.info),
-        "resources": resources.summary(resources.parse(one.info["resources"])),
+        "hostname": entry.info["hostname"],
+        "port": entry.info["port"],
+        **_attributes_and_domain(entry.info),
+        "resources": resources.summary(resources.parse(entry.info["resources"])),
     }
 
 
-def slaves(books: Books) -> Json:
-    """/slaves."""
-    shown = [slave_full(books, agent) for agent in books.agents.values()]
-    return {"slaves": shown, "recovered_slaves": recovered_slaves(books)}
+def slaves(records: Books) -> Json:
+    """Return the body of /slaves."""
+    result = [slave_full(records, agent) for agent in records.agents.values()]
+    return {"slaves": result, "recovered_slaves": recovered_slaves(records)}
 
 
-def _amounts(books: Books, framework: Framework) -> tuple[Resources, Resources]:
-    used = [agent.used(framework.id) for agent in books.agents.values()]
-    offers = books.offers_of(framework_id=framework.id)
+def _used_and_offered(records: Books, framework: Framework) -> tuple[Resources, Resources]:
+    used = [agent.used(framework.id) for agent in records.agents.values()]
+    offers = records.offers_of(framework_id=framework.id)
     return resources.total(used), resources.total(offer.resources for offer in offers)
 
 
-def framework(books: Books, one: Framework) -> Json:
-    """One framework with its tasks, offers and executors."""
-    used, offered = _amounts(books, one)
-    info = one.info
-    shown: Json = {
-        "id": one.id,
+def framework_json(records: Books, framework: Framework) -> Json:
+    """Return a framework as /state lists it, with its tasks, offers and executors."""
+    used, offered = _used_and_offered(records, framework)
+    info = framework.info
+    result: Json = {
+        "id": framework.id,
         "name": info["name"],
         "used_resources": resources.summary(used),
         "offered_resources": resources.summary(offered),
         "capabilities": [each.get("type", "UNKNOWN") for each in info.get("capabilities", [])],
         "hostname": info.get("hostname", ""),
         "webui_url": info.get("webui_url", ""),
-        "active": one.connected,
-        "connected": one.connected,
-        "recovered": one.recovered,
+        "active": framework.connected,
+        "connected": framework.connected,
+        "recovered": framework.recovered,
         "user": info.get("user", ""),
         "failover_timeout": info["failover_timeout"],
         "checkpoint": info["checkpoint"],
-        "registered_time": one.registered_time,
-        "unregistered_time": one.unregistered_time,
+        "registered_time": framework.registered_time,
+        "unregistered_time": framework.unregistered_time,
     }
     if "principal" in info:
-        shown["principal"] = info["principal"]
-    shown["resources"] = resources.summary(used + offered)
-    if one.reregistered_time is not None:
-        shown["reregistered_time"] = one.reregistered_time
-    if one.capable("MULTI_ROLE"):
-        shown["roles"] = one.roles
+        result["principal"] = info["principal"]
+    result["resources"] = resources.summary(used + offered)
+    if framework.reregistered_time is not None:
+        result["reregistered_time"] = framework.reregistered_time
+    if framework.capable("MULTI_ROLE"):
+        result["roles"] = framework.roles
     else:
-        shown["role"] = info.get("role", "*")
+        result["role"] = info.get("role", "*")
     if "labels" in info:
-        shown["labels"] = info["labels"].get("labels", [])
-    shown["tasks"] = [task.for_state() for _, task in books.tasks_of(one.id)]
-    shown["unreachable_tasks"] = [task.for_state() for task in one.unreachable.values()]
-    shown["completed_tasks"] = [task.for_state() for task in one.completed]
-    shown["offers"] = [
+        result["labels"] = info["labels"].get("labels", [])
+    result["tasks"] = [task.for_state() for _, task in records.tasks_of(framework.id)]
+    result["unreachable_tasks"] = [task.for_state() for task in framework.unreachable.values()]
+    result["completed_tasks"] = [task.for_state() for task in framework.completed]
+    result["offers"] = [
         {
             "id": offer.id,
             "framework_id": offer.framework_id,
@@ -164,154 +164,159 @@ def framework(books: Books, one: Framework) -> Json:
             "slave_id": offer.agent_id,
             "resources": resources.summary(offer.resources),
         }
-        for offer in books.offers_of(framework_id=one.id)
+        for offer in records.offers_of(framework_id=framework.id)
     ]
-    shown["executors"] = _executors(books, one)
-    shown["offer_constraints"] = {}
-    return shown
+    result["executors"] = _executors(records, framework)
+    result["offer_constraints"] = {}
+    return result
 
 
-def _executors(books: Books, one: Framework) -> list[Json]:
+def _executors(records: Books, framework: Framework) -> list[Json]:
     return [
         {**executor(info, role), "slave_id": agent.id}
-        for agent in books.agents.values()
+        for agent in records.agents.values()
         for (owner, _), (info, role) in agent.executors.items()
-        if owner == one.id
+        if owner == framework.id
     ]
 
 
 def executor(info: Like, role: str) -> Json:
-    """One executor; its data and discovery are not shown."""
+    """Return an executor as /state lists it, which omits its data and discovery info."""
     command: Json = info.get("command", {})
-    shown_command: Json = {"shell": command.get("shell", True)}
+    command_json: Json = {"shell": command.get("shell", True)}
     if "value" in command:
-        shown_command["value"] = command["value"]
-    shown_command["argv"] = command.get("arguments", [])
+        command_json["value"] = command["value"]
+    command_json["argv"] = command.get("arguments", [])
     if "environment" in command:
-        shown_command["environment"] = command["environment"]
-    shown_command["uris"] = [
+        command_json["environment"] = command["environment"]
+    command_json["uris"] = [
         {"value": uri["value"], "executable": uri.get("executable", False)}
         for uri in command.get("uris", [])
     ]
-    shown: Json = {
+    result: Json = {
         "executor_id": info["executor_id"]["value"],
         "name": info.get("name", ""),
         "framework_id": info["framework_id"]["value"],
-        "command": shown_command,
+        "command": command_json,
         "resources": resources.summary(resources.parse(info.get("resources", []))),
         "role": role,
     }
     if "labels" in info:
-        shown["labels"] = info["labels"].get("labels", [])
+        result["labels"] = info["labels"].get("labels", [])
     if "type" in info:
-        shown["type"] = info["type"]
-    return shown
+        result["type"] = info["type"]
+    return result
 
 
-def frameworks(books: Books) -> Json:
-    """/frameworks."""
+def frameworks(records: Books) -> Json:
+    """Return the body of /frameworks."""
     return {
-        "frameworks": [framework(books, one) for one in books.frameworks.values()],
+        "frameworks": [
+            framework_json(records, framework) for framework in records.frameworks.values()
+        ],
         "completed_frameworks": [
-            framework(books, one) for one in books.completed_frameworks.values()
+            framework_json(records, framework)
+            for framework in records.completed_frameworks.values()
         ],
         "unregistered_frameworks": [],
     }
 
 
-def tasks(books: Books, query: dict[str, str]) -> Json:
-    """/tasks with its filters framework_id, task_id, limit, offset and order."""
-    found: list[Task] = []
-    for one in [*books.frameworks.values(), *books.completed_frameworks.values()]:
-        if query.get("framework_id") not in (None, one.id):
+def tasks(records: Books, query: dict[str, str]) -> Json:
+    """Return the body of /tasks.  The query takes framework_id, task_id, limit, offset, order."""
+    matches: list[Task] = []
+    for framework in [*records.frameworks.values(), *records.completed_frameworks.values()]:
+        if query.get("framework_id") not in (None, framework.id):
             continue
-        found.extend(task for _, task in books.tasks_of(one.id))
-        found.extend(one.unreachable.values())
-        found.extend(one.completed)
+        matches.extend(task for _, task in records.tasks_of(framework.id))
+        matches.extend(framework.unreachable.values())
+        matches.extend(framework.completed)
     if "task_id" in query:
-        found = [task for task in found if task.id == query["task_id"]]
+        matches = [task for task in matches if task.id == query["task_id"]]
     # Newest first unless asked otherwise, by the time of the first status.
-    found.sort(
+    matches.sort(
         key=lambda task: task.statuses[0].get("timestamp", 0.0) if task.statuses else 0.0,
         reverse=query.get("order") != "asc",
     )
-    begin = _count(query, "offset", 0)
-    limit = _count(query, "limit", 100)
-    return {"tasks": [task.for_state() for task in found[begin : begin + limit]]}
+    begin = _int_parameter(query, "offset", 0)
+    limit = _int_parameter(query, "limit", 100)
+    return {"tasks": [task.for_state() for task in matches[begin : begin + limit]]}
 
 
-def roles(books: Books) -> list[Json]:
-    """/roles."""
-    known = list(books.frameworks.values())
-    shown = []
-    for role in sorted({role for one in known for role in one.roles}):
-        mine = [one for one in known if role in one.roles]
-        held = resources.total(books.held(one) for one in mine)
-        shown.append(
+def roles(records: Books) -> list[Json]:
+    """Return the list of roles for /roles."""
+    registered = list(records.frameworks.values())
+    result = []
+    for role in sorted({role for framework in registered for role in framework.roles}):
+        in_role = [framework for framework in registered if role in framework.roles]
+        allocated = resources.total(records.held(framework) for framework in in_role)
+        result.append(
             {
                 "name": role,
                 "weight": 1.0,
-                "frameworks": [one.id for one in mine],
-                "resources": resources.summary(held),
+                "frameworks": [framework.id for framework in in_role],
+                "resources": resources.summary(allocated),
             }
         )
-    return shown
+    return result
 
 
-def _count(query: dict[str, str], name: str, default: int) -> int:
+def _int_parameter(query: dict[str, str], name: str, default: int) -> int:
     text = query.get(name, "")
     return int(text) if text.isdigit() else default
 
 
-def state(books: Books, info: Json, flags: dict[str, str]) -> Json:
-    """/state; `info` is what the master says of itself."""
+def state(records: Books, info: Json, flags: dict[str, str]) -> Json:
+    """Return the body of /state.  `info` is the MasterInfo, plus the cluster's name."""
     pid, hostname = info["pid"], info["hostname"]
-    active = sum(agent.connected for agent in books.agents.values())
+    active = sum(agent.connected for agent in records.agents.values())
     return {
         **VERSION,
-        "start_time": books.start_time,
-        "elected_time": books.start_time,
-        "id": books.master_id,
+        "start_time": records.start_time,
+        "elected_time": records.start_time,
+        "id": records.master_id,
         "pid": pid,
         "hostname": hostname,
         "capabilities": ["AGENT_UPDATE", "AGENT_DRAINING", "QUOTA_V2"],
         **({"domain": info["domain"]} if "domain" in info else {}),
         "activated_slaves": float(active),
-        "deactivated_slaves": float(len(books.agents) - active),
-        "unreachable_slaves": float(len(books.registry.unreachable)),
+        "deactivated_slaves": float(len(records.agents) - active),
+        "unreachable_slaves": float(len(records.registry.unreachable)),
         "leader": pid,
         "leader_info": {
-            "id": books.master_id,
+            "id": records.master_id,
             "pid": pid,
             "port": info["port"],
             "hostname": hostname,
         },
         "cluster": info["cluster"],
         "flags": flags,
-        "slaves": [slave(books, agent) for agent in books.agents.values()],
-        "recovered_slaves": recovered_slaves(books),
-        **frameworks(books),
+        "slaves": [slave(records, agent) for agent in records.agents.values()],
+        "recovered_slaves": recovered_slaves(records),
+        **frameworks(records),
         "orphan_tasks": [],
     }
 
 
-def summary(books: Books, hostname: str, cluster: str) -> Json:
-    """/state-summary."""
-    shown_slaves = []
-    for agent in books.agents.values():
+def summary(records: Books, hostname: str, cluster: str) -> Json:
+    """Return the body of /state-summary."""
+    agents = []
+    for agent in records.agents.values():
         states = [task.state for task in agent.tasks.values()]
         owners = sorted({owner for owner, _ in [*agent.tasks, *agent.executors]})
-        counts = {name: states.count(name) for name in _COUNTED}
-        shown_slaves.append({**slave(books, agent), **counts, "framework_ids": owners})
+        counts = {name: states.count(name) for name in _COUNTED_STATES}
+        agents.append({**slave(records, agent), **counts, "framework_ids": owners})
     return {
         "hostname": hostname,
         "cluster": cluster,
-        "slaves": shown_slaves,
-        "frameworks": [_summary(books, one) for one in books.frameworks.values()],
+        "slaves": agents,
+        "frameworks": [
+            _framework_summary(records, framework) for framework in records.frameworks.values()
+        ],
     }
 
 
-_SUMMARIZED = (
+_SUMMARY_FIELDS = (
     "id",
     "name",
     "used_resources",
@@ -325,11 +330,13 @@ _SUMMARIZED = (
 )
 
 
-def _summary(books: Books, one: Framework) -> Json:
-    whole = framework(books, one)
-    shown = {name: whole[name] for name in _SUMMARIZED}
-    mine = [(agent, task) for agent, task in books.tasks_of(one.id)]
-    states = [task.state for _, task in mine] + [task.state for task in one.completed]
-    shown.update({name: states.count(name) for name in _COUNTED})
-    shown["slave_ids"] = sorted({agent.id for agent, _ in mine})
-    return shown
+def _framework_summary(records: Books, framework: Framework) -> Json:
+    details = framework_json(records, framework)
+    result = {name: details[name] for name in _SUMMARY_FIELDS}
+    agents_and_tasks = [(agent, task) for agent, task in records.tasks_of(framework.id)]
+    states = [task.state for _, task in agents_and_tasks] + [
+        task.state for task in framework.completed
+    ]
+    result.update({name: states.count(name) for name in _COUNTED_STATES})
+    result["slave_ids"] = sorted({agent.id for agent, _ in agents_and_tasks})
+    return result

@@ -1,9 +1,9 @@
-"""The rules of Mesos: what one leading master and its agents do.  No sockets, processes or clock.
+"""A model of a leading Mesos master and its agents, without sockets, processes or a clock.
 
-Both software Mesoses are made of these: the embedded one, which adds HTTP and real processes, and
-that of `etcdmesos.simulation.simulated.mesos`, which adds a virtual clock, network and machines.  What is
-said is the JSON of the v1 API, as Apache Mesos 1.11 says it.
+The embedded Mesos adds HTTP and real processes to this model.
+`etcdmesos.simulation.simulated.mesos` adds a virtual clock, network and machines.  Calls and events
+are the JSON of the v1 API, as in Apache Mesos 1.11.
 
-`master.Master` and `agent.Agent` are put together of parts, one for each subject.  What they need
-of the world around them is given to them: `process` and `tasks.Machine` say what that is.
+`master.Master` and `agent.Agent` consist of one component per subject.  They do all I/O through the
+interfaces in `process` and through `tasks.Machine`.
 """

@@ -1,7 +1,6 @@
-"""An agent's daemon finds its executors again, and tells the master of whatever became of them.
+"""The agent process: it recovers executors, registers, answers pings and serves executors' calls.
 
-It registers, answers pings and hears its executors.  One object is one life of the daemon.  How
-executors begin and end is in `executors`.
+The `executors` module launches and terminates executors.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from etcdmesos.local_mesos.model.tasks import AgentDisk, Ending, Executor, Machi
 
 
 class Agent(Daemon):
-    """One life of one agent daemon."""
+    """One run of an agent process."""
 
     def __init__(
         self,
@@ -43,25 +42,25 @@ class Agent(Daemon):
         self.disk = disk
         self.recovering = False
         self.master: Stream | None = None
-        """To the master at which it is registered."""
+        """The connection to the master.  It is None unless the agent is registered."""
         retry = (settings.update_retry, settings.update_retry_max)
         self.updates = Updates(self, self.tell, disk.updates, *retry)
         self.executors = Executors(self, disk, machine)
         self.calls = ExecutorCalls(self)
         self._random = random
         self._machine = machine
-        self._asked: Stream | None = None
+        self._connection: Stream | None = None
         self._next_attempt: Timer | None = None
         self._attempts = 0
-        self.last_ping = self._patience = 0.0
-        self._ping_watch: Timer | None = None
-        self._sweep: list[Executor] = []
+        self.last_ping = self._ping_timeout = 0.0
+        self._ping_timer: Timer | None = None
+        self._missing_executors: list[Executor] = []
         self._handlers: dict[type, Callable[[Any], None]] = {
-            messages.SlaveRegistered: self._registered,
-            messages.PingSlave: self._pinged,
-            messages.Shutdown: lambda _said: self.leave(),
-            messages.UpdateFramework: self._framework_updated,
-            messages.ApplyOperation: self._convert,
+            messages.SlaveRegistered: self._on_registered,
+            messages.PingSlave: self._on_ping,
+            messages.Shutdown: lambda _message: self.leave(),
+            messages.UpdateFramework: self._on_framework_updated,
+            messages.ApplyOperation: self._apply_operation,
             messages.RunTask: self.executors.run_task,
             messages.KillTask: self.executors.kill_task,
             messages.ShutdownExecutor: self.executors.shutdown_executor,
@@ -71,49 +70,50 @@ class Agent(Daemon):
         }
         disk.lives += 1
 
-    # Its life
+    # Life cycle
 
     def begin(self, delay: float = 0.0) -> None:
-        """Recover what a life before left on disk; then register, after `delay` at the earliest."""
+        """Recover the checkpointed executors, then register after at least `delay` seconds."""
         if self.disk.executors:
             self.recovering = True
-            waiting = self.executors.recover()
-            wait = self.settings.reregistration_timeout if waiting else 0.0
-            self.after(wait, self._recovered, delay)
+            has_running_executors = self.executors.recover()
+            timeout = self.settings.reregistration_timeout if has_running_executors else 0.0
+            self.after(timeout, self._finish_recovery, delay)
         else:
             self.register(delay)
 
-    def _recovered(self, delay: float) -> None:
+    def _finish_recovery(self, delay: float) -> None:
+        """Note the executors that did not resubscribe, serve the others, and register."""
         self.recovering = False
         for executor in self.disk.executors.values():
             if executor.phase == "registering":
-                self._sweep.append(executor)
+                self._missing_executors.append(executor)
             elif executor.phase == "running":
                 self.executors.deliver(executor)
         self.register(delay)
 
     def kill(self) -> None:
-        """SIGKILL of the daemon: connections end, containers live on."""
+        """Act on SIGKILL: close all connections, but leave the containers running."""
         if not self.running:
             return
         self.end()
-        if self._asked is not None:
-            self._asked.close()
+        if self._connection is not None:
+            self._connection.close()
         for executor in self.disk.executors.values():
             if executor.stream is not None:
                 executor.stream.close()
             executor.stream = None
             executor.ending = Ending()
             if executor.phase in ("running", "terminating"):
-                # That it was to end is forgotten; what its process does is another matter.
+                # A pending shutdown is not checkpointed.  The executor may still exit by itself.
                 executor.phase = "registering"
 
     def abort(self) -> None:
-        """It dies of its own."""
+        """Crash, as Mesos does after a failed assertion."""
         self.kill()
 
     def leave(self) -> None:
-        """It is no agent any more: end all executors, and the daemon."""
+        """Give up the agent ID, destroy all executors without reporting their tasks, and exit."""
         self.disk.agent_id = ""
         for executor in list(self.disk.executors.values()):
             executor.silent = True
@@ -122,12 +122,12 @@ class Agent(Daemon):
         self.kill()
 
     def unregister(self) -> None:
-        """SIGUSR1: good-bye to the master; all executors end, and the daemon."""
+        """Act on SIGUSR1: unregister from the master, destroy all executors, and exit."""
         self.tell(messages.UnregisterSlave())
-        asked, self._asked = self._asked, None
+        connection, self._connection = self._connection, None
         self.leave()
-        if asked is not None:
-            asked.close()
+        if connection is not None:
+            connection.close()
 
     # The master
 
@@ -136,91 +136,93 @@ class Agent(Daemon):
         if self._next_attempt is None and not self.recovering:
             self._attempts = 0
             backoff = self.settings.registration_backoff * self._random.random()
-            self._next_attempt = self.after(delay + backoff, self._register)
+            self._next_attempt = self.after(delay + backoff, self._attempt_registration)
 
     def hold_off(self, delay: float) -> None:
-        """Try again after `delay`, however many attempts there were."""
+        """Restart a registration in progress after `delay` seconds, with its backoff reset."""
         if self.master is None and self._next_attempt is not None:
             self._next_attempt.cancel()
             self._next_attempt = None
             self.register(delay)
 
-    def _register(self) -> None:
+    def _attempt_registration(self) -> None:
+        """Send a registration on a new connection, and schedule a retry with backoff."""
         stream = self._machine.connect()
         if stream is not None:
-            if self._asked is not None:
-                self._asked.close()
-            self._asked = stream
-            stream.on_end = lambda: self.do(self._lost, stream)
-            stream.send(self._registration())
-        most = self.settings.registration_backoff_max
-        pause = min(most, self.settings.registration_backoff * 2.0**self._attempts)
+            if self._connection is not None:
+                self._connection.close()
+            self._connection = stream
+            stream.on_end = lambda: self.do(self._on_connection_lost, stream)
+            stream.send(self._registration_message())
+        max_pause = self.settings.registration_backoff_max
+        pause = min(max_pause, self.settings.registration_backoff * 2.0**self._attempts)
         self._attempts += 1
-        self._next_attempt = self.after(pause, self._register)
+        self._next_attempt = self.after(pause, self._attempt_registration)
 
-    def _registration(self) -> messages.RegisterSlave:
+    def _registration_message(self) -> messages.RegisterSlave:
         disk = self.disk
-        known = [one for one in disk.executors.values() if not one.silent]
-        launched = [task.reported() for one in known for task in one.launched.values()]
-        queued = [task.reported() for one in known for task in one.queued.values()]
-        kind = messages.ReregisterSlave if disk.agent_id else messages.RegisterSlave
-        return kind(
+        reported = [executor for executor in disk.executors.values() if not executor.silent]
+        launched = [task.reported() for executor in reported for task in executor.launched.values()]
+        queued = [task.reported() for executor in reported for task in executor.queued.values()]
+        message_type = messages.ReregisterSlave if disk.agent_id else messages.RegisterSlave
+        return message_type(
             info=disk.agent_info(),
             pid=disk.pid,
             life=disk.lives,
             total=disk.total,
             tasks=(*launched, *queued),
             executors=tuple(
-                (one.key, one.info, one.role)
-                for one in disk.executors.values()
-                if one.alive and not one.command
+                (executor.key, executor.info, executor.role)
+                for executor in disk.executors.values()
+                if executor.alive and not executor.command
             ),
             frameworks=tuple(disk.frameworks().values()),
         )
 
-    def _registered(self, said: messages.SlaveRegistered) -> None:
-        self.disk.agent_id = said.agent_id
+    def _on_registered(self, message: messages.SlaveRegistered) -> None:
+        self.disk.agent_id = message.agent_id
         if self._next_attempt is not None:
             self._next_attempt.cancel()
             self._next_attempt = None
         if self.master is None:
-            self.master = self._asked
-            self.last_ping, self._patience = self.clock.now, said.total_ping_timeout
-            if self._ping_watch is not None:
-                self._ping_watch.cancel()
-            self._ping_watch = self.after(self._patience, self._watch_pings)
+            self.master = self._connection
+            self.last_ping = self.clock.now
+            self._ping_timeout = message.total_ping_timeout
+            if self._ping_timer is not None:
+                self._ping_timer.cancel()
+            self._ping_timer = self.after(self._ping_timeout, self._watch_pings)
             self.updates.resume()
-            self._sweep_now()
+            self._destroy_missing_executors()
 
-    def _sweep_now(self) -> None:
-        """End the executors that did not come back; after the registration, as Mesos does."""
-        sweep, self._sweep = self._sweep, []
-        for executor in sweep:
+    def _destroy_missing_executors(self) -> None:
+        """Destroy the executors that did not resubscribe.  Mesos does so after it registers."""
+        missing, self._missing_executors = self._missing_executors, []
+        for executor in missing:
             if executor.phase == "registering":
                 self.executors.give_up_returning(executor)
 
     def _watch_pings(self) -> None:
         if self.master is None:
             return
-        due = self.last_ping + self._patience
+        due = self.last_ping + self._ping_timeout
         if self.clock.now < due:
-            self._ping_watch = self.after(due - self.clock.now, self._watch_pings)
+            self._ping_timer = self.after(due - self.clock.now, self._watch_pings)
         else:
             self.master_is_silent()
 
     def master_is_silent(self) -> None:
-        """No ping came for too long: there is no master."""
+        """Treat the master as lost, because it has not pinged for too long."""
         self.disconnect()
 
-    def _lost(self, stream: Stream) -> None:
-        if self._asked is stream and self.master is not None:
+    def _on_connection_lost(self, stream: Stream) -> None:
+        if self._connection is stream and self.master is not None:
             self.disconnect()
 
     def disconnect(self) -> None:
-        """There is no master: what is to be said waits, and registering begins."""
-        if self._asked is not None:
-            self._asked.close()
-            self._asked = None
+        """Drop the connection to the master, pause status updates, and register again."""
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
         self.master = None
         self.updates.paused = True
         self.register()
@@ -230,31 +232,31 @@ class Agent(Daemon):
         if self.master is not None:
             self.master.send(message)
 
-    # What the master sends
+    # Messages from the master
 
     def hear(self, message: object) -> None:
-        """A message of the master."""
+        """Pass the message to the handler for its type."""
         self._handlers[type(message)](message)
 
-    def _pinged(self, said: messages.PingSlave) -> None:
+    def _on_ping(self, message: messages.PingSlave) -> None:
         self.last_ping = self.clock.now
         self.tell(messages.PongSlave())
-        if not said.connected and self.master is not None:
+        if not message.connected and self.master is not None:
             self.disconnect()
 
-    def _framework_updated(self, said: messages.UpdateFramework) -> None:
-        """Its new scheduler is told what was not acknowledged."""
+    def _on_framework_updated(self, message: messages.UpdateFramework) -> None:
+        """Store the new FrameworkInfo, and resend unacknowledged updates for the new scheduler."""
         for executor in self.disk.executors.values():
-            if executor.framework_id == said.framework_info["id"]["value"]:
-                executor.framework_info = said.framework_info
+            if executor.framework_id == message.framework_info["id"]["value"]:
+                executor.framework_info = message.framework_info
         if self.master is not None:
             self.updates.resume()
 
-    def _convert(self, said: messages.ApplyOperation) -> None:
-        """What a framework reserved, created, destroyed or gave back."""
-        self.disk.total = self.disk.total - said.before + said.after
-        for kind in said.before.scalars:
-            if volume_of(kind) and volume_of(kind) not in said.after.volumes():
+    def _apply_operation(self, message: messages.ApplyOperation) -> None:
+        """Checkpoint the converted resources, and delete the data of destroyed volumes."""
+        self.disk.total = self.disk.total - message.before + message.after
+        for kind in message.before.scalars:
+            if volume_of(kind) and volume_of(kind) not in message.after.volumes():
                 self._machine.delete_volume(kind)
 
 
@@ -262,17 +264,18 @@ RECOVERING = "Agent has not finished recovery"
 
 
 class ExecutorCalls:
-    """Answers the executors of one life of an agent."""
+    """Handles the executor API calls for one run of an agent."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
 
     def caller(self, call: Like) -> Executor:
-        """Who calls.  Raises Refused if it can't."""
+        """Return the executor that made the call.  Raises Refused if the call is not allowed."""
         subscribes = call["type"] == "SUBSCRIBE"
         if self._agent.recovering and not subscribes:
             raise Refused(503, RECOVERING)
-        disk, framework_id = self._agent.disk, call["framework_id"]["value"]
+        disk = self._agent.disk
+        framework_id = call["framework_id"]["value"]
         if framework_id not in disk.frameworks():
             raise Refused(400, "Framework cannot be found")
         executor = disk.executors.get((framework_id, call["executor_id"]["value"]))
@@ -283,30 +286,31 @@ class ExecutorCalls:
         return executor
 
     def take(self, executor: Executor, call: Like) -> None:
-        """UPDATE or MESSAGE."""
+        """Handle an executor's UPDATE or MESSAGE call."""
         if call["type"] == "UPDATE":
-            self._update(executor, call["update"]["status"])
+            self._handle_update(executor, call["update"]["status"])
         elif call["type"] == "MESSAGE":
             self._agent.tell(ExecutorToFramework(*executor.key, call["message"]["data"]))
 
     def subscribe(self, executor: Executor, subscribe: Like, stream: Stream) -> None:
-        """SUBSCRIBE: events go down the stream from now on."""
-        updates = [one["status"] for one in subscribe.get("unacknowledged_updates", ())]
+        """Handle SUBSCRIBE: attach the stream, take over pending updates and deliver tasks."""
+        updates = [update["status"] for update in subscribe.get("unacknowledged_updates", ())]
         updates = [status for status in updates if "uuid" in status]
         if not all(valid_uuid(status["uuid"]) for status in updates):
-            # Mesos does not validate these and takes the UUID for granted.
+            # Mesos does not validate these updates, and crashes on an invalid UUID.
             self._agent.abort()
             return
         if executor.stream is not None:
             executor.stream.close()
         executor.stream = stream
-        stream.on_end = lambda: self._agent.do(self._ended, executor, stream)
+        stream.on_end = lambda: self._agent.do(self._on_stream_closed, executor, stream)
         if executor.phase == "terminating":
             stream.send({"type": "SHUTDOWN"})
             return
         executor.phase = "running"
-        named = (*subscribe.get("unacknowledged_tasks", ()), *updates)
-        if self._agent.executors.drop_unnamed(executor, {one["task_id"]["value"] for one in named}):
+        unacknowledged = (*subscribe.get("unacknowledged_tasks", ()), *updates)
+        known_task_ids = {item["task_id"]["value"] for item in unacknowledged}
+        if self._agent.executors.drop_unnamed(executor, known_task_ids):
             return
         subscribed = {
             "executor_info": executor.info,
@@ -316,23 +320,24 @@ class ExecutorCalls:
         }
         stream.send({"type": "SUBSCRIBED", "subscribed": subscribed})
         for status in updates:
-            self._update(executor, status)
+            self._handle_update(executor, status)
         if stream.closed:
-            # It hung up, or died, while its call was on the way.
-            self._ended(executor, stream)
+            # The executor disconnected or died while its call was in transit.
+            self._on_stream_closed(executor, stream)
         elif not self._agent.recovering:
             self._agent.executors.deliver(executor)
 
-    def _ended(self, executor: Executor, stream: Stream) -> None:
-        # It may come back; only the end of its process ends it.
+    def _on_stream_closed(self, executor: Executor, stream: Stream) -> None:
+        # The executor may subscribe again.  It is terminated only when its process exits.
         if executor.stream is stream:
             executor.stream = None
 
-    def _update(self, executor: Executor, given: Like) -> None:
+    def _handle_update(self, executor: Executor, received: Like) -> None:
+        """Record, forward and acknowledge a status update.  Only acknowledge a duplicate."""
         agent_id = self._agent.disk.agent_id
-        if given.get("agent_id", {}).get("value", agent_id) != agent_id:
+        if received.get("agent_id", {}).get("value", agent_id) != agent_id:
             return
-        status = {**given, "agent_id": {"value": agent_id}}
+        status = {**received, "agent_id": {"value": agent_id}}
         status.setdefault("timestamp", self._agent.clock.now)
         task = executor.launched.get(status["task_id"]["value"])
         if status["uuid"] in executor.seen:
@@ -342,21 +347,23 @@ class ExecutorCalls:
             self._agent.updates.add(executor.framework_id, status)
         else:
             executor.seen[status["uuid"]] = None
-            status["container_status"] = self._container_status(executor, given)
+            status["container_status"] = self._container_status(executor, received)
             task.state = task.update_state = status["state"]
             task.update_uuid = status["uuid"]
-            task.record({**status, "timestamp": given.get("timestamp", 0.0)})
+            task.record({**status, "timestamp": received.get("timestamp", 0.0)})
             self._agent.updates.add(executor.framework_id, status)
             self._acknowledge(executor, status)
 
-    def _container_status(self, executor: Executor, given: Like) -> Json:
-        """What the agent adds to a status; network_infos of the executor are kept."""
-        here = {"ip_addresses": [{"ip_address": self._agent.disk.info["hostname"]}]}
-        filled = []
-        for network in given.get("container_status", {}).get("network_infos") or [here]:
-            pairs = [{"protocol": "IPv4", **one} for one in network.get("ip_addresses", [])]
-            filled.append({**network, "ip_addresses": pairs})
-        status: Json = {"container_id": {"value": executor.container_id}, "network_infos": filled}
+    def _container_status(self, executor: Executor, received: Like) -> Json:
+        """Return the ContainerStatus for an update, keeping the executor's `network_infos`."""
+        host_network = {"ip_addresses": [{"ip_address": self._agent.disk.info["hostname"]}]}
+        networks = []
+        for network in received.get("container_status", {}).get("network_infos") or [host_network]:
+            addresses = [
+                {"protocol": "IPv4", **address} for address in network.get("ip_addresses", [])
+            ]
+            networks.append({**network, "ip_addresses": addresses})
+        status: Json = {"container_id": {"value": executor.container_id}, "network_infos": networks}
         pid = getattr(executor.process, "pid", None)
         return status if pid is None else {**status, "executor_pid": pid}
 

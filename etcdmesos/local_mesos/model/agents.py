@@ -1,4 +1,4 @@
-"""Agents come and go at the master: register, lose the connection, miss pings, come back."""
+"""The master's handling of agents: registration, disconnection, health checks and removal."""
 
 from __future__ import annotations
 
@@ -31,156 +31,170 @@ class Agents:
     def __init__(
         self,
         daemon: Daemon,
-        books: Books,
-        offers: Offers,
+        records: Books,
+        allocator: Offers,
         frameworks: Frameworks,
-        announce: Announce,
+        publish: Announce,
         settings: MasterSettings,
     ) -> None:
         self._daemon = daemon
-        self._books = books
-        self._offers = offers
+        self._records = records
+        self._allocator = allocator
         self._frameworks = frameworks
-        self._announce = announce
+        self._publish = publish
         self._settings = settings
 
     # Registering
 
-    def register(self, stream: Stream, said: RegisterSlave) -> None:
-        """An agent registers, for the first time or again; the answer goes down the stream."""
-        agent_id = said.info.get("id", {}).get("value", "")
-        if agent_id in self._books.registry.gone:
+    def register(self, stream: Stream, request: RegisterSlave) -> None:
+        """Register or reregister an agent.  If it was marked gone, tell it to shut down."""
+        agent_id = request.info.get("id", {}).get("value", "")
+        if agent_id in self._records.registry.gone:
             stream.send(Shutdown())
             return
-        stream.on_end = lambda: self._daemon.do(self._broken, stream)
+        stream.on_end = lambda: self._daemon.do(self._on_stream_closed, stream)
         if agent_id:
-            self._register_again(agent_id, stream, said)
+            self._reregister(agent_id, stream, request)
         else:
-            self._register_new(stream, said)
-        self._offers.soon()
+            self._register_new(stream, request)
+        self._allocator.soon()
         if stream.closed:
-            # It hung up while its message was on the way.
-            self._broken(stream)
+            # The agent closed the connection while its request was in transit.
+            self._on_stream_closed(stream)
 
-    def _register_new(self, stream: Stream, said: RegisterSlave) -> None:
-        books = self._books
-        there = [one for one in books.agents.values() if one.hostname == said.info["hostname"]]
-        for agent in there:
-            if agent.life == said.life:
-                # It asked again before our answer reached it.
+    def _register_new(self, stream: Stream, request: RegisterSlave) -> None:
+        """Register an agent that has no ID yet.  It replaces any older agent on the same host."""
+        records = self._records
+        same_host = [
+            other for other in records.agents.values() if other.hostname == request.info["hostname"]
+        ]
+        for agent in same_host:
+            if agent.life == request.life:
+                # The same process repeated its request before the confirmation reached it.
                 if agent.stream is not stream:
                     agent.stream.close()
-                    # What was sent to it over the old one is lost, launches too.
-                    self._take_tasks(agent, said, was_unreachable=False)
-                self._take_back(agent, stream, said)
-                self._answer(agent)
+                    # Messages on the old connection are lost, including launches.
+                    self._reconcile_tasks(agent, request, was_unreachable=False)
+                self._reconnect(agent, stream, request)
+                self._confirm_registration(agent)
                 return
-        for agent in there:
+        for agent in same_host:
             text = f"Agent {agent.hostname} removed: a new agent registered at the same address"
             self._remove(agent, "TASK_LOST", text, REMOVED)
-        agent = self._enter(books.new_id("S"), stream, said)
-        self._answer(agent)
+        agent = self._admit(records.new_id("S"), stream, request)
+        self._confirm_registration(agent)
 
-    def _answer(self, agent: AgentRecord) -> None:
-        patience = self._settings.ping_timeout * self._settings.ping_timeouts_max
-        agent.stream.send(SlaveRegistered(agent.id, patience))
+    def _confirm_registration(self, agent: AgentRecord) -> None:
+        total_ping_timeout = self._settings.ping_timeout * self._settings.ping_timeouts_max
+        agent.stream.send(SlaveRegistered(agent.id, total_ping_timeout))
 
-    def _enter(self, agent_id: str, stream: Stream, said: RegisterSlave) -> AgentRecord:
+    def _admit(self, agent_id: str, stream: Stream, request: RegisterSlave) -> AgentRecord:
+        """Add the agent to the master's records and to the registry, and start pinging it."""
         now = self._daemon.clock.now
-        info = {**said.info, "id": {"value": agent_id}}
-        agent = AgentRecord(agent_id, info, said.pid, said.life, said.total, stream, now)
-        self._books.agents[agent_id] = agent
-        self._books.registry.admitted[agent_id] = Departed(info, said.pid, now)
-        self._announce("AGENT_ADDED", agent.for_operator())
+        info = {**request.info, "id": {"value": agent_id}}
+        agent = AgentRecord(agent_id, info, request.pid, request.life, request.total, stream, now)
+        self._records.agents[agent_id] = agent
+        self._records.registry.admitted[agent_id] = Departed(info, request.pid, now)
+        self._publish("AGENT_ADDED", agent.for_operator())
         self._daemon.after(self._settings.ping_timeout, self._ping, agent)
         return agent
 
-    def _take_back(self, agent: AgentRecord, stream: Stream, said: RegisterSlave) -> None:
-        agent.stream, agent.life, agent.pid = stream, said.life, said.pid
+    def _reconnect(self, agent: AgentRecord, stream: Stream, request: RegisterSlave) -> None:
+        agent.stream = stream
+        agent.life = request.life
+        agent.pid = request.pid
         agent.connected = True
         agent.unanswered_pings = 0
-        if agent.total != said.total:
-            # What the agent has on its disk counts: an operation may have been lost on its way.
-            self._rescind(agent)
-            agent.total = said.total
+        if agent.total != request.total:
+            # The agent's checkpointed resources win: an operation may never have reached it.
+            self._rescind_offers(agent)
+            agent.total = request.total
         agent.free = None
 
-    def _register_again(self, agent_id: str, stream: Stream, said: RegisterSlave) -> None:
-        """It was known before: to this master or to the one before it."""
-        books, registry = self._books, self._books.registry
+    def _reregister(self, agent_id: str, stream: Stream, request: RegisterSlave) -> None:
+        """Reregister an agent that got its ID from this master or from an earlier one."""
+        records = self._records
+        registry = self._records.registry
         was_unreachable = registry.unreachable.pop(agent_id, None) is not None
-        books.recovered.pop(agent_id, None)
-        agent = books.agents.get(agent_id)
+        records.recovered.pop(agent_id, None)
+        agent = records.agents.get(agent_id)
         if agent is None:
-            agent = self._enter(agent_id, stream, said)
+            agent = self._admit(agent_id, stream, request)
         else:
-            agent.info, agent.reregistered_time = said.info, self._daemon.clock.now
+            agent.info = request.info
+            agent.reregistered_time = self._daemon.clock.now
             if agent.stream is not stream:
                 agent.stream.close()
-        self._take_back(agent, stream, said)
-        self._recover_frameworks(agent, said)
-        self._take_tasks(agent, said, was_unreachable)
-        self._answer(agent)
+        self._reconnect(agent, stream, request)
+        self._recover_frameworks(agent, request)
+        self._reconcile_tasks(agent, request, was_unreachable)
+        self._confirm_registration(agent)
         for framework_id, task_id in agent.kill_when_back:
             stream.send(KillTask(framework_id, task_id))
         agent.kill_when_back.clear()
 
-    def _recover_frameworks(self, agent: AgentRecord, said: RegisterSlave) -> None:
-        books = self._books
-        for info in said.frameworks:
+    def _recover_frameworks(self, agent: AgentRecord, request: RegisterSlave) -> None:
+        """Add the agent's frameworks that are new to this master, and shut down removed ones."""
+        records = self._records
+        for info in request.frameworks:
             framework_id = info["id"]["value"]
-            if framework_id in books.completed_frameworks:
+            if framework_id in records.completed_frameworks:
                 agent.stream.send(ShutdownFramework(framework_id))
-            elif framework_id not in books.frameworks:
+            elif framework_id not in records.frameworks:
                 now = self._daemon.clock.now
                 framework = Framework(framework_id, info, now, recovered=True)
-                books.frameworks[framework_id] = framework
+                records.frameworks[framework_id] = framework
                 self._frameworks.expect_back(framework)
 
-    def _take_tasks(self, agent: AgentRecord, said: RegisterSlave, was_unreachable: bool) -> None:
-        agent.executors = {key: (info, role) for key, info, role in said.executors}
+    def _reconcile_tasks(
+        self, agent: AgentRecord, request: RegisterSlave, was_unreachable: bool
+    ) -> None:
+        """Bring the master's view of the agent's tasks and executors in line with its request."""
+        agent.executors = {key: (info, role) for key, info, role in request.executors}
         agent.free = None
         reported: set[Key] = set()
-        for one in said.tasks:
-            key = (one.framework_id, one.id)
+        for agent_task in request.tasks:
+            key = (agent_task.framework_id, agent_task.id)
             reported.add(key)
-            framework = self._books.frameworks.get(one.framework_id)
+            framework = self._records.frameworks.get(agent_task.framework_id)
             if framework is None:
                 continue
-            task = framework.unreachable.pop(one.id, None) or agent.tasks.get(key) or one
+            task = (
+                framework.unreachable.pop(agent_task.id, None) or agent.tasks.get(key) or agent_task
+            )
             agent.tasks[key] = task
             if was_unreachable:
-                self._tell_returned(framework, agent, task, one.state)
+                self._report_reachable_again(framework, agent, task, agent_task.state)
             elif not task.terminal:
-                task.state = one.state
+                task.state = agent_task.state
         if was_unreachable:
-            self._forget_unreachable(agent.id)
+            self._forget_unreachable_tasks(agent.id)
         for key in [key for key in agent.tasks if key not in reported]:
-            self._lost_by_agent(agent, key)
+            self._remove_unreported_task(agent, key)
 
-    def _forget_unreachable(self, agent_id: str) -> None:
-        """All tasks of the agent are accounted for now: those that it named, and no others."""
-        for framework in self._books.frameworks.values():
+    def _forget_unreachable_tasks(self, agent_id: str) -> None:
+        """Forget the agent's remaining unreachable tasks: it reregistered without them."""
+        for framework in self._records.frameworks.values():
             for task_id, task in list(framework.unreachable.items()):
                 if task.agent_id == agent_id:
                     del framework.unreachable[task_id]
 
-    def _tell_returned(
+    def _report_reachable_again(
         self, framework: Framework, agent: AgentRecord, task: Task, state: str
     ) -> None:
         text, reason = "Unreachable agent re-reregistered", "REASON_AGENT_REREGISTERED"
-        self._say(framework, task, state, text, reason, agent.id, **task.last_said())
+        self._update_task(framework, task, state, text, reason, agent.id, **task.last_said())
 
-    def _lost_by_agent(self, agent: AgentRecord, key: Key) -> None:
-        """A task the master knows and the agent never got, or forgot."""
+    def _remove_unreported_task(self, agent: AgentRecord, key: Key) -> None:
+        """Remove a task that the agent never received or forgot.  Report it gone if it was live."""
         task = agent.tasks.pop(key)
-        framework = self._books.frameworks.get(key[0])
+        framework = self._records.frameworks.get(key[0])
         if framework is not None and not task.terminal:
             text = "Task is unknown to the agent"
-            self._say(framework, task, "TASK_GONE", text, "REASON_RECONCILIATION", agent.id)
+            self._update_task(framework, task, "TASK_GONE", text, "REASON_RECONCILIATION", agent.id)
             framework.complete(task)
 
-    def _say(
+    def _update_task(
         self,
         framework: Framework,
         task: Task,
@@ -188,9 +202,9 @@ class Agents:
         text: str,
         reason: str,
         agent_id: str,
-        **more: Any,
+        **extra_fields: Any,
     ) -> None:
-        """The master's own word of a task."""
+        """Set the task's state, and send a master-generated update to scheduler and operators."""
         state = tasks.legible(state, framework.info)
         status = tasks.status(
             task.id,
@@ -199,117 +213,123 @@ class Agents:
             reason=reason,
             agent_id=agent_id,
             timestamp=self._daemon.clock.now,
-            **more,
+            **extra_fields,
         )
         task.state = state
         task.record(status)
         updated = {"framework_id": {"value": framework.id}, "status": status, "state": state}
-        self._announce("TASK_UPDATED", updated)
+        self._publish("TASK_UPDATED", updated)
         framework.send("UPDATE", {"status": status})
 
     # Leaving
 
-    def _broken(self, stream: Stream) -> None:
-        """The connection to an agent broke: its offers are void; the pings decide the rest."""
-        for agent in self._books.agents.values():
+    def _on_stream_closed(self, stream: Stream) -> None:
+        """Mark the stream's agent disconnected.  It stays registered until its pings time out."""
+        for agent in self._records.agents.values():
             if agent.stream is stream and agent.connected:
                 agent.connected = False
-                self._rescind(agent)
-                self._lose_unchecked(agent)
+                self._rescind_offers(agent)
+                self._lose_uncheckpointed_tasks(agent)
 
-    def _rescind(self, agent: AgentRecord) -> None:
-        for offer in self._books.offers_of(agent_id=agent.id):
-            self._offers.take_back(offer, rescind=True)
+    def _rescind_offers(self, agent: AgentRecord) -> None:
+        for offer in self._records.offers_of(agent_id=agent.id):
+            self._allocator.take_back(offer, rescind=True)
 
-    def _lose_unchecked(self, agent: AgentRecord) -> None:
-        """Frameworks without checkpoint lose what ran there when the agent process is gone."""
-        frameworks = self._books.frameworks
-        lost = [one for one in frameworks.values() if not one.info.get("checkpoint")]
-        for framework in lost:
+    def _lose_uncheckpointed_tasks(self, agent: AgentRecord) -> None:
+        """Drop the agent's tasks and executors of frameworks that do not use checkpointing."""
+        frameworks = self._records.frameworks
+        uncheckpointed = [
+            candidate for candidate in frameworks.values() if not candidate.info.get("checkpoint")
+        ]
+        for framework in uncheckpointed:
             text, reason = f"Agent {agent.hostname} disconnected", "REASON_AGENT_DISCONNECTED"
             for key in [key for key in agent.tasks if key[0] == framework.id]:
                 task = agent.tasks.pop(key)
                 if not task.terminal:
-                    more = {"executor_id": task.executor_id or None}
-                    self._say(framework, task, "TASK_LOST", text, reason, agent.id, **more)
+                    extra_fields = {"executor_id": task.executor_id or None}
+                    self._update_task(
+                        framework, task, "TASK_LOST", text, reason, agent.id, **extra_fields
+                    )
                     framework.complete(task)
             for key in [key for key in agent.executors if key[0] == framework.id]:
                 del agent.executors[key]
             agent.free = None
 
     def _ping(self, agent: AgentRecord) -> None:
-        if self._books.agents.get(agent.id) is not agent:
+        """Ping the agent periodically, and mark it unreachable after too many missed pings."""
+        if self._records.agents.get(agent.id) is not agent:
             return
         if agent.unanswered_pings >= self._settings.ping_timeouts_max:
-            self._unreachable(agent)
+            self._mark_unreachable(agent)
             return
         agent.unanswered_pings += 1
         agent.stream.send(PingSlave(agent.connected))
         self._daemon.after(self._settings.ping_timeout, self._ping, agent)
 
-    def pong(self, agent: AgentRecord, _said: PongSlave) -> None:
-        """It lives."""
+    def pong(self, agent: AgentRecord, _message: PongSlave) -> None:
         agent.unanswered_pings = 0
 
-    def _unreachable(self, agent: AgentRecord) -> None:
-        departed = Departed(agent.info, agent.pid, self._daemon.clock.now)
-        self._books.registry.unreachable[agent.id] = departed
+    def _mark_unreachable(self, agent: AgentRecord) -> None:
+        entry = Departed(agent.info, agent.pid, self._daemon.clock.now)
+        self._records.registry.unreachable[agent.id] = entry
         self._remove(agent, "TASK_UNREACHABLE", "health check timed out", REMOVED)
 
-    def unregister(self, agent: AgentRecord, _said: UnregisterSlave) -> None:
-        """The agent says good-bye (SIGUSR1)."""
+    def unregister(self, agent: AgentRecord, _message: UnregisterSlave) -> None:
+        """Remove an agent that leaves the cluster after SIGUSR1."""
         text = f"Agent {agent.hostname} removed: the agent unregistered"
         self._remove(agent, "TASK_LOST", text, REMOVED)
 
     def mark_gone(self, agent_id: str) -> None:
-        """MARK_AGENT_GONE: the operator's word that the agent never comes back."""
-        registry = self._books.registry
-        known = registry.admitted.pop(agent_id, None) or registry.unreachable.pop(agent_id, None)
-        if known is None:
+        """Handle MARK_AGENT_GONE, by which the operator confirms that the agent never returns."""
+        registry = self._records.registry
+        entry = registry.admitted.pop(agent_id, None) or registry.unreachable.pop(agent_id, None)
+        if entry is None:
             return
-        registry.gone[agent_id] = known
-        self._books.recovered.pop(agent_id, None)
+        registry.gone[agent_id] = entry
+        self._records.recovered.pop(agent_id, None)
         text, reason = "Agent has been marked gone", "REASON_AGENT_REMOVED_BY_OPERATOR"
-        agent = self._books.agents.get(agent_id)
+        agent = self._records.agents.get(agent_id)
         if agent is not None:
             agent.stream.send(Shutdown())
             self._remove(agent, "TASK_GONE_BY_OPERATOR", text, reason)
             return
-        for framework in self._books.frameworks.values():
+        for framework in self._records.frameworks.values():
             for task in [t for t in framework.unreachable.values() if t.agent_id == agent_id]:
                 del framework.unreachable[task.id]
-                self._say(framework, task, "TASK_GONE_BY_OPERATOR", text, reason, agent_id)
+                self._update_task(framework, task, "TASK_GONE_BY_OPERATOR", text, reason, agent_id)
 
     def _remove(self, agent: AgentRecord, state: str, text: str, reason: str) -> None:
-        books = self._books
-        self._rescind(agent)
-        del books.agents[agent.id]
-        books.registry.admitted.pop(agent.id, None)
-        more = {}
+        """Remove the agent, move its live tasks to `state`, and send FAILURE to all frameworks."""
+        records = self._records
+        self._rescind_offers(agent)
+        del records.agents[agent.id]
+        records.registry.admitted.pop(agent.id, None)
+        extra_fields = {}
         if state == "TASK_UNREACHABLE":
-            more = {"unreachable_time": {"nanoseconds": int(self._daemon.clock.now * 1e9)}}
+            extra_fields = {"unreachable_time": {"nanoseconds": int(self._daemon.clock.now * 1e9)}}
         for (framework_id, task_id), task in agent.tasks.items():
-            framework = books.frameworks.get(framework_id)
+            framework = records.frameworks.get(framework_id)
             if framework is None:
                 continue
             if task.terminal:
                 framework.complete(task)
                 continue
-            self._say(framework, task, state, text, reason, agent.id, **more)
-            if more:
+            self._update_task(framework, task, state, text, reason, agent.id, **extra_fields)
+            if state == "TASK_UNREACHABLE":
                 framework.unreachable[task_id] = task
             else:
                 framework.complete(task)
-        lost = {"agent_id": {"value": agent.id}}
-        for framework in books.frameworks.values():
-            framework.send("FAILURE", lost)
-        self._announce("AGENT_REMOVED", lost)
-        self._offers.soon()
+        event = {"agent_id": {"value": agent.id}}
+        for framework in records.frameworks.values():
+            framework.send("FAILURE", event)
+        self._publish("AGENT_REMOVED", event)
+        self._allocator.soon()
 
     def give_up_recovered(self) -> None:
-        """Agents of the registry that did not come back to a new master are unreachable."""
-        registry, now = self._books.registry, self._daemon.clock.now
-        for agent_id, departed in self._books.recovered.items():
+        """Mark the registry's agents unreachable if they did not reregister after a failover."""
+        registry = self._records.registry
+        now = self._daemon.clock.now
+        for agent_id, entry in self._records.recovered.items():
             registry.admitted.pop(agent_id, None)
-            registry.unreachable[agent_id] = Departed(departed.info, departed.pid, now)
-        self._books.recovered.clear()
+            registry.unreachable[agent_id] = Departed(entry.info, entry.pid, now)
+        self._records.recovered.clear()

@@ -1,6 +1,6 @@
-"""A master's books: frameworks, agents, offers, tasks.  Data with bookkeeping, no decisions.
+"""A master's records of frameworks, agents, offers and tasks.  This module decides nothing.
 
-What a master forgets when another one leads is exactly one `Books`; the `Registry` is handed on.
+A master failover loses the `MasterRecords`.  Only the `Registry` passes to the next master.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ COMPLETED_TASKS_MAX = 1000
 COMPLETED_FRAMEWORKS_MAX = 50
 
 
-# Of the release whose answers it gives; there is no build behind it.
+# The version of the Mesos release that the model imitates.
 VERSION: Json = {
     "build_date": "2020-11-24 15:38:37",
     "build_time": 1606232317.0,
@@ -41,12 +41,11 @@ CAPABILITIES = [
     "AGENT_DRAINING",
     "TASK_RESOURCE_LIMITS",
 ]
-"""Of agents."""
 
 
 @dataclass(eq=False)
 class Offer:
-    """Resources of one agent, lent to one framework until it answers."""
+    """Resources of one agent, offered to one framework until it accepts or declines them."""
 
     id: str
     framework_id: str
@@ -57,7 +56,7 @@ class Offer:
 
 @dataclass(frozen=True)
 class Filter:
-    """A framework's refusal: nothing that is contained in this until then."""
+    """An offer filter: until it expires, no subset of `resources` is offered again."""
 
     resources: Resources
     expires: float
@@ -71,19 +70,19 @@ class Framework:
     info: Json
     registered_time: float
     stream: Stream | None = None
-    """To its scheduler; without one the framework is disconnected."""
+    """The event stream to the scheduler.  None means that the framework is disconnected."""
     stream_id: str = ""
     roles: list[str] = field(init=False)
     recovered: bool = False
-    """Known from agents alone: its scheduler has not subscribed at this master."""
+    """Whether only agents reported the framework, and no scheduler has subscribed here yet."""
     reregistered_time: float | None = None
     unregistered_time: float = 0.0
     suppressed: set[str] = field(default_factory=set)
-    """Roles in which it wants no offers."""
+    """The roles in which the framework has suppressed offers."""
     offered: int = 0
-    """How many offers it has had."""
+    """The number of offers that the framework has received."""
     filters: dict[tuple[str, str], list[Filter]] = field(default_factory=dict)
-    """By agent and role."""
+    """The offer filters, by agent ID and role."""
     completed: list[Task] = field(default_factory=list)
     unreachable: dict[str, Task] = field(default_factory=dict)
     failover: Timer | None = None
@@ -93,39 +92,39 @@ class Framework:
 
     @property
     def connected(self) -> bool:
-        """Is there a stream?"""
+        """Return whether a scheduler is subscribed."""
         return self.stream is not None
 
     def capable(self, capability: str) -> bool:
-        """Did it subscribe with this capability?"""
+        """Return whether the framework subscribed with this capability."""
         return capable(self.info, capability)
 
     def describe(self, info: Json) -> None:
-        """Take what its scheduler says of it; the roles are named in either way."""
+        """Store the FrameworkInfo, and read its `roles`, or its `role` without MULTI_ROLE."""
         self.info = info
         multi_role = self.capable("MULTI_ROLE")
         self.roles = info.get("roles", []) if multi_role else [info.get("role", EVERYBODY)]
 
     def send(self, kind: str, body: Json | None = None) -> None:
-        """An event to its scheduler; without a stream it is lost."""
+        """Send an event to the scheduler.  The event is lost if the framework is disconnected."""
         if self.stream is not None:
             self.stream.send({"type": kind} if body is None else {"type": kind, kind.lower(): body})
 
     def for_operator(self) -> Json:
-        """As in the v1 operator API."""
-        again = self.reregistered_time or self.registered_time
+        """Return the framework in the format of the v1 operator API."""
+        reregistered_time = self.reregistered_time or self.registered_time
         return {
             "framework_info": self.info,
             "active": self.connected,
             "connected": self.connected,
             "recovered": self.recovered,
             "registered_time": {"nanoseconds": int(self.registered_time * 1e9)},
-            "reregistered_time": {"nanoseconds": int(again * 1e9)},
+            "reregistered_time": {"nanoseconds": int(reregistered_time * 1e9)},
             "unregistered_time": {"nanoseconds": int(self.unregistered_time * 1e9)},
         }
 
     def complete(self, task: Task) -> None:
-        """Remember a task that is over and acknowledged."""
+        """Add a task to the bounded history of completed tasks."""
         self.completed.append(task)
         del self.completed[:-COMPLETED_TASKS_MAX]
 
@@ -145,19 +144,18 @@ class AgentRecord:
     connected: bool = True
     tasks: dict[Key, Task] = field(default_factory=dict)
     executors: dict[Key, tuple[Like, str]] = field(default_factory=dict)
-    """ExecutorInfo and role."""
+    """The ExecutorInfo and the role of each executor."""
     kill_when_back: list[Key] = field(default_factory=list)
     unanswered_pings: int = 0
     free: Resources | None = None
-    """What can be offered of it; None when it has to be worked out anew."""
+    """The cached result of `MasterRecords.available`.  Set it to None to invalidate it."""
 
     @property
     def hostname(self) -> str:
-        """Its host name."""
         return str(self.info["hostname"])
 
     def for_operator(self) -> Json:
-        """As in the v1 operator API."""
+        """Return the agent in the format of the v1 operator API."""
         return {
             "agent": {
                 "agent_info": {**self.info, "checkpoint": True},
@@ -172,23 +170,23 @@ class AgentRecord:
         }
 
     def used(self, framework_id: str = "") -> Resources:
-        """What tasks and executors take, all or those of one framework."""
-        mine = [
+        """Return the resources that tasks and executors use, optionally of one framework only."""
+        task_resources = [
             task.amount
             for (owner, _), task in self.tasks.items()
             if not task.terminal and framework_id in ("", owner)
         ]
-        executors = [
+        executor_resources = [
             resources.parse(info.get("resources", ()))
             for (owner, _), (info, _role) in self.executors.items()
             if framework_id in ("", owner)
         ]
-        return resources.total([*mine, *executors])
+        return resources.total([*task_resources, *executor_resources])
 
 
 @dataclass(frozen=True)
 class Departed:
-    """An agent that is in the registry but not registered."""
+    """The registry's entry for an admitted, unreachable or gone agent."""
 
     info: Json
     pid: str
@@ -197,22 +195,22 @@ class Departed:
 
 @dataclass(eq=False)
 class Registry:
-    """What masters write down for those after them, and what their surroundings do to them all."""
+    """The state that survives a master failover: Mesos' registry, and injected conditions."""
 
     admitted: dict[str, Departed] = field(default_factory=dict)
-    """By agent id, as are the next two."""
+    """The admitted agents, by agent ID like the next two fields."""
     unreachable: dict[str, Departed] = field(default_factory=dict)
     gone: dict[str, Departed] = field(default_factory=dict)
     maintenance: dict[str, Unavailability] = field(default_factory=dict)
-    """The schedule: by host, when it is down."""
+    """The maintenance schedule: each host's window of unavailability."""
     offered_elsewhere: set[str] = field(default_factory=set)
-    """Hosts of agents all of whose free resources another framework has in hand."""
+    """The hosts whose free resources are all on offer to an unrelated framework."""
     launches_to_refuse: int = 0
     """How many of the next launches the access control lists forbid."""
 
 
 class Books:
-    """All that one leading master knows."""
+    """The in-memory state of one leading master."""
 
     def __init__(self, master_id: str, registry: Registry, now: float) -> None:
         self.master_id = master_id
@@ -220,31 +218,34 @@ class Books:
         self.registry = registry
         self.frameworks: dict[str, Framework] = {}
         self.completed_frameworks: dict[str, Framework] = {}
-        """Only this master remembers them: the registry knows no frameworks."""
+        """The removed frameworks.  A failover loses them: the registry stores no frameworks."""
         self.agents: dict[str, AgentRecord] = {}
         self.recovered: dict[str, Departed] = dict(registry.admitted)
-        """Agents of the registry that have neither come back nor been given up."""
+        """The registry's agents that have not yet reregistered or been marked unreachable."""
         self.offers: dict[str, Offer] = {}
-        self._numbers: dict[str, int] = {}
+        self._id_counters: dict[str, int] = {}
 
     def new_id(self, kind: str) -> str:
-        """`<master>-S0`, `<master>-O7` or, of a framework, `<master>-0000`."""
-        number = self._numbers.get(kind, 0)
-        self._numbers[kind] = number + 1
+        """Return the next ID for an agent (kind "S"), an offer ("O") or a framework ("").
+
+        Examples are `<master>-S0`, `<master>-O7` and `<master>-0000`.
+        """
+        number = self._id_counters.get(kind, 0)
+        self._id_counters[kind] = number + 1
         return f"{self.master_id}-{kind}{number}" if kind else f"{self.master_id}-{number:04d}"
 
     def offered(self, agent_id: str) -> Resources:
-        """What is lent out of an agent."""
+        """Return the agent's resources that are in outstanding offers."""
         return resources.total(o.resources for o in self.offers.values() if o.agent_id == agent_id)
 
     def available(self, agent: AgentRecord) -> Resources:
-        """What can be offered of an agent."""
+        """Return the agent's resources that are neither used nor offered."""
         if agent.free is None:
             agent.free = agent.total - agent.used() - self.offered(agent.id)
         return agent.free
 
     def offers_of(self, *, framework_id: str = "", agent_id: str = "") -> list[Offer]:
-        """Outstanding offers to a framework or of an agent."""
+        """Return the outstanding offers, optionally only those of one framework or agent."""
         return [
             offer
             for offer in self.offers.values()
@@ -252,20 +253,20 @@ class Books:
         ]
 
     def held(self, framework: Framework) -> Resources:
-        """What a framework has, with its offers."""
+        """Return the resources that the framework uses or has on offer."""
         used = [agent.used(framework.id) for agent in self.agents.values()]
         offers = self.offers_of(framework_id=framework.id)
         return resources.total([*used, *(offer.resources for offer in offers)])
 
     def tasks_of(self, framework_id: str) -> Iterator[tuple[AgentRecord, Task]]:
-        """The tasks of a framework on registered agents."""
+        """Yield each of the framework's tasks on registered agents, with its agent."""
         for agent in self.agents.values():
             for (owner, _), task in agent.tasks.items():
                 if owner == framework_id:
                     yield agent, task
 
     def find_task(self, framework_id: str, task_id: str) -> tuple[AgentRecord, Task] | None:
-        """Where a task is."""
+        """Return the task with its agent, or None if no registered agent has the task."""
         for agent in self.agents.values():
             task = agent.tasks.get((framework_id, task_id))
             if task is not None:

@@ -1,4 +1,4 @@
-"""How executors come to life on an agent and how they end, and what is said of their tasks then."""
+"""The life cycle of executors on an agent, and the status updates that the agent generates."""
 
 from __future__ import annotations
 
@@ -28,23 +28,23 @@ _EXIT_1 = 1 << 8
 
 
 class Executors:
-    """All executors of one life of an agent."""
+    """Manages the executors for one run of an agent."""
 
     def __init__(self, agent: Agent, disk: AgentDisk, machine: Machine) -> None:
         self._agent = agent
         self._disk = disk
         self._machine = machine
 
-    # Beginning
+    # Launching
 
-    def run_task(self, said: RunTask) -> None:
-        """A task from the master: to its executor, which is started if there is none."""
-        framework_id = said.framework_info["id"]["value"]
-        task = Task(framework_id, said.task, said.role)
-        key = (framework_id, said.executor["executor_id"]["value"])
+    def run_task(self, message: RunTask) -> None:
+        """Pass a task to its executor, and launch the executor if it does not exist yet."""
+        framework_id = message.framework_info["id"]["value"]
+        task = Task(framework_id, message.task, message.role)
+        key = (framework_id, message.executor["executor_id"]["value"])
         executor = self._disk.executors.get(key)
         if executor is None or not executor.alive:
-            executor = Executor(said.framework_info, said.executor, said.role, task)
+            executor = Executor(message.framework_info, message.executor, message.role, task)
             executor.queued[task.id] = task
             self._disk.executors[key] = executor
             problem = self._machine.prepare(executor)
@@ -52,18 +52,19 @@ class Executors:
                 executor.ending = Ending(state="TASK_DROPPED", message=problem)
                 self.exited(executor, NEVER_STARTED)
             else:
-                self._machine.fetch(executor, partial(self._agent.do, self._fetched, executor))
+                self._machine.fetch(executor, partial(self._agent.do, self._on_fetched, executor))
         elif executor.phase == "terminating":
-            ending = Ending(state="TASK_DROPPED", message="Executor terminating")
-            self._say(executor, task, ending)
+            termination = Ending(state="TASK_DROPPED", message="Executor terminating")
+            self._send_terminal_update(executor, task, termination)
         else:
             executor.queued[task.id] = task
             self.deliver(executor)
 
-    def _fetched(self, executor: Executor, complete: bool) -> None:
+    def _on_fetched(self, executor: Executor, succeeded: bool) -> None:
+        """Start the executor's process, unless the fetch failed or it was killed meanwhile."""
         if executor.phase != "registering":
             self.exited(executor, NEVER_STARTED)
-        elif not complete:
+        elif not succeeded:
             text = f"Failed to fetch all URIs for container '{executor.container_id}'"
             executor.ending = Ending(
                 reason="REASON_CONTAINER_LAUNCH_FAILED",
@@ -86,7 +87,7 @@ class Executors:
             self.destroy(executor)
 
     def deliver(self, executor: Executor) -> None:
-        """Give the queued tasks to an executor that listens."""
+        """Send the queued tasks to the executor, if it is subscribed."""
         if executor.phase != "running" or executor.stream is None:
             return
         queued, executor.queued = executor.queued, {}
@@ -96,46 +97,47 @@ class Executors:
                 self._machine.mount(executor, task)
             executor.stream.send({"type": "LAUNCH", "launch": {"task": task.info}})
 
-    def drop_unnamed(self, executor: Executor, named: set[str]) -> bool:
-        """Drop the tasks that it was given, never spoke of, and does not know when it comes back.
+    def drop_unnamed(self, executor: Executor, known_task_ids: set[str]) -> bool:
+        """Drop the staging tasks that a resubscribing executor does not know.
 
-        One that never spoke of any task is shut down; whether it is.
+        If that leaves the executor idle and it never sent an update, shut it down and return True.
         """
-        ending = Ending(
+        termination = Ending(
             state="TASK_DROPPED",
             reason="REASON_AGENT_RESTARTED",
             message="Task launched during agent restart",
         )
         launched = executor.launched.values()
-        unknown = [t for t in launched if t.state == "TASK_STAGING" and t.id not in named]
+        unknown = [t for t in launched if t.state == "TASK_STAGING" and t.id not in known_task_ids]
         for task in unknown:
-            self._say(executor, task, ending)
-        useless = bool(unknown) and executor.idle and not executor.seen
-        if useless:
+            self._send_terminal_update(executor, task, termination)
+        must_shut_down = bool(unknown) and executor.idle and not executor.seen
+        if must_shut_down:
             self.shut_down(executor)
-        return useless
+        return must_shut_down
 
     # Recovering
 
     def recover(self) -> bool:
-        """Take up what the disk knows; whether there are executors to wait for."""
-        waiting = False
+        """Recover the checkpointed executors.  Return whether any must subscribe again."""
+        any_running = False
         for executor in list(self._disk.executors.values()):
             if not executor.alive:
                 continue
             if not executor.framework_info.get("checkpoint"):
-                # Nobody wrote down that it was there.
+                # Without checkpointing, a restarted agent has no record of the executor.
                 executor.silent = True
                 self.destroy(executor)
             elif self._machine.runs(executor):
-                waiting = True
+                any_running = True
             else:
-                # The container ended unseen, or never began.  No FAILURE comes then.
-                self._end(executor)
-        return waiting
+                # The container exited while the agent was down, or never started.  The scheduler
+                # gets no FAILURE event in this case.
+                self._mark_terminated(executor)
+        return any_running
 
     def give_up_returning(self, executor: Executor) -> None:
-        """It did not subscribe again after the daemon's restart."""
+        """Destroy an executor that did not subscribe again after the agent's restart."""
         seconds = duration(self._agent.settings.reregistration_timeout)
         executor.ending = Ending(
             state="TASK_GONE",
@@ -144,98 +146,103 @@ class Executors:
         )
         self.destroy(executor)
 
-    # Ending
+    # Terminating
 
-    def kill_task(self, said: KillTask) -> None:
-        """KILL: to the executor, or at once if it never heard of the task.  Nothing enforces it."""
+    def kill_task(self, message: KillTask) -> None:
+        """Send KILL to the task's executor, or report TASK_KILLED if the task is still queued.
+
+        The agent does not enforce the kill.
+        """
         for executor in list(self._disk.executors.values()):
-            if executor.framework_id != said.framework_id or not executor.alive:
+            if executor.framework_id != message.framework_id or not executor.alive:
                 continue
-            if said.task_id in executor.queued:
-                ending = Ending(
+            if message.task_id in executor.queued:
+                termination = Ending(
                     state="TASK_KILLED",
                     reason="REASON_TASK_KILLED_DURING_LAUNCH",
                     message="Killed before delivery to the executor",
                 )
-                self._say(executor, executor.queued.pop(said.task_id), ending)
+                self._send_terminal_update(
+                    executor, executor.queued.pop(message.task_id), termination
+                )
                 if executor.idle and executor.phase == "registering":
                     self.destroy(executor)
-            elif said.task_id in executor.launched and executor.stream is not None:
-                kill: Json = {"task_id": {"value": said.task_id}}
-                if said.kill_policy:
-                    kill["kill_policy"] = said.kill_policy
+            elif message.task_id in executor.launched and executor.stream is not None:
+                kill: Json = {"task_id": {"value": message.task_id}}
+                if message.kill_policy:
+                    kill["kill_policy"] = message.kill_policy
                 executor.stream.send({"type": "KILL", "kill": kill})
 
     def drain(self) -> None:
-        """DRAIN_AGENT: KILL of every task, without a kill policy."""
+        """Handle DRAIN_AGENT: kill every task, without a kill policy."""
         for executor in list(self._disk.executors.values()):
             for task_id in [*executor.queued, *executor.launched]:
                 self.kill_task(KillTask(executor.framework_id, task_id))
 
     def shut_down(self, executor: Executor) -> None:
-        """SHUTDOWN; after the grace period the whole container is killed."""
+        """Send SHUTDOWN to the executor, and destroy its container after the grace period."""
         if executor.phase in ("terminating", "terminated"):
             return
         executor.phase = "terminating"
         if executor.stream is not None:
             executor.stream.send({"type": "SHUTDOWN"})
         grace = executor.grace_seconds(self._agent.settings.shutdown_grace)
-        self._agent.after(grace, self._grace_over, executor)
+        self._agent.after(grace, self._on_grace_period_expired, executor)
 
-    def _grace_over(self, executor: Executor) -> None:
+    def _on_grace_period_expired(self, executor: Executor) -> None:
         if executor.phase == "terminating":
             self.destroy(executor)
 
-    def shutdown_executor(self, said: ShutdownExecutor) -> None:
-        """SHUTDOWN from the scheduler."""
-        executor = self._disk.executors.get((said.framework_id, said.executor_id))
+    def shutdown_executor(self, message: ShutdownExecutor) -> None:
+        """Handle a scheduler's SHUTDOWN call."""
+        executor = self._disk.executors.get((message.framework_id, message.executor_id))
         if executor is not None:
             self.shut_down(executor)
 
-    def shutdown_framework(self, said: ShutdownFramework) -> None:
-        """The framework is gone: its executors end, nobody is told of its tasks."""
-        self._agent.updates.drop_framework(said.framework_id)
+    def shutdown_framework(self, message: ShutdownFramework) -> None:
+        """Shut down a removed framework's executors, without reporting their tasks."""
+        self._agent.updates.drop_framework(message.framework_id)
         for executor in list(self._disk.executors.values()):
-            if executor.framework_id == said.framework_id:
+            if executor.framework_id == message.framework_id:
                 executor.silent = True
                 if executor.alive:
                     self.shut_down(executor)
                 else:
-                    self._settle(executor)
+                    self._complete_if_done(executor)
 
     def destroy(self, executor: Executor) -> None:
-        """SIGKILL of everything in the container."""
+        """Send SIGKILL to every process in the executor's container."""
         if executor.alive:
             executor.phase = "terminating"
             self._machine.kill(executor)
 
     def exited(self, executor: Executor, wait_status: int) -> None:
-        """Its first process ended: tell the master, then what became of its tasks."""
+        """Report the executor's exit to the master, and then the end of its tasks."""
         if not executor.alive:
             return
         if not executor.command:
             self._agent.tell(ExitedExecutor(*executor.key, wait_status))
-        self._end(executor)
+        self._mark_terminated(executor)
 
-    def _end(self, executor: Executor) -> None:
+    def _mark_terminated(self, executor: Executor) -> None:
         executor.phase = "terminated"
         if executor.stream is not None:
             executor.stream.close()
         executor.stream = None
         if not executor.silent:
-            living = [task for task in executor.launched.values() if not task.terminal]
+            active = [task for task in executor.launched.values() if not task.terminal]
             queued, executor.queued = executor.queued, {}
-            for task in (*living, *queued.values()):
-                self._say(executor, task, executor.ending)
-        self._settle(executor)
+            for task in (*active, *queued.values()):
+                self._send_terminal_update(executor, task, executor.ending)
+        self._complete_if_done(executor)
 
-    def _say(self, executor: Executor, task: Task, ending: Ending) -> None:
+    def _send_terminal_update(self, executor: Executor, task: Task, termination: Ending) -> None:
         status = tasks.status(
             task.id,
-            tasks.legible(ending.state, executor.framework_info),
-            message=ending.message,
+            tasks.legible(termination.state, executor.framework_info),
+            message=termination.message,
             source="SOURCE_AGENT",
-            reason=ending.reason,
+            reason=termination.reason,
             agent_id=self._disk.agent_id,
             executor_id=executor.executor_id,
             timestamp=self._agent.clock.now,
@@ -246,18 +253,24 @@ class Executors:
         executor.launched.setdefault(task.id, task)
         self._agent.updates.add(executor.framework_id, status)
 
-    def acknowledged(self, said: StatusUpdateAcknowledgement) -> None:
-        """The scheduler's acknowledgement of an update."""
-        status = self._agent.updates.acknowledge(said.framework_id, said.task_id, said.uuid)
+    def acknowledged(self, message: StatusUpdateAcknowledgement) -> None:
+        """Handle a scheduler's acknowledgement, and complete the task if it was for a terminal
+        update."""
+        status = self._agent.updates.acknowledge(
+            message.framework_id, message.task_id, message.uuid
+        )
         if status is None or not tasks.terminal(status["state"]):
             return
         for executor in list(self._disk.executors.values()):
-            if executor.framework_id == said.framework_id and said.task_id in executor.launched:
-                executor.completed.append(executor.launched.pop(said.task_id))
-                self._settle(executor)
+            if (
+                executor.framework_id == message.framework_id
+                and message.task_id in executor.launched
+            ):
+                executor.completed.append(executor.launched.pop(message.task_id))
+                self._complete_if_done(executor)
 
-    def _settle(self, executor: Executor) -> None:
-        """Forget an executor that is over and owes no update; its sandbox stays."""
+    def _complete_if_done(self, executor: Executor) -> None:
+        """Mark a terminated executor completed once no update is pending.  Its sandbox stays."""
         if executor.alive or (executor.launched and not executor.silent):
             return
         if self._disk.executors.get(executor.key) is executor:
@@ -268,8 +281,8 @@ class Executors:
 
     # Messages
 
-    def message(self, said: FrameworkToExecutor) -> None:
-        """MESSAGE from the scheduler."""
-        executor = self._disk.executors.get((said.framework_id, said.executor_id))
+    def message(self, message: FrameworkToExecutor) -> None:
+        """Forward a scheduler's framework message to the executor, if it is subscribed."""
+        executor = self._disk.executors.get((message.framework_id, message.executor_id))
         if executor is not None and executor.stream is not None:
-            executor.stream.send({"type": "MESSAGE", "message": {"data": said.data}})
+            executor.stream.send({"type": "MESSAGE", "message": {"data": message.data}})

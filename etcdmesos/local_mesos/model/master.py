@@ -1,7 +1,4 @@
-"""One leading master: takes schedulers' calls and agents' messages, and hands them to its parts.
-
-One object is one leadership; the next one begins with the registry only.
-"""
+"""The leading master, which routes schedulers' calls and agents' messages to its components."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ from etcdmesos.local_mesos.model.process import Clock, Daemon, Json, Like, Maste
 
 
 class Master(Daemon):
-    """One leadership."""
+    """One master, for as long as it leads.  Its successor inherits only the registry."""
 
     def __init__(
         self,
@@ -33,20 +30,20 @@ class Master(Daemon):
         super().__init__(clock)
         self.settings = settings
         self.recovering = False
-        """Whether it still reads its registry, and refuses schedulers."""
+        """Whether the master is still reading its registry, and so refuses schedulers."""
         self.observers: list[Stream] = []
-        """Who is subscribed to the operator API."""
-        books = self.books = Books(master_id, registry, clock.now)
+        """The event streams of the operator API's subscribers."""
+        records = self.books = Books(master_id, registry, clock.now)
         offers = self.offers = Offers(
-            self, books, random, settings.allocation_interval, settings.region
+            self, records, random, settings.allocation_interval, settings.region
         )
         self.frameworks = Frameworks(
-            self, books, offers, settings.heartbeat_interval, self.announce
+            self, records, offers, settings.heartbeat_interval, self.announce
         )
-        self.agents = Agents(self, books, offers, self.frameworks, self.announce, settings)
-        self.accepting = Accepting(clock, books, offers, self.announce)
-        tasks = TaskCalls(clock, books, offers, self.announce)
-        self._calls: dict[str, Callable[[Framework, Like], None]] = {
+        self.agents = Agents(self, records, offers, self.frameworks, self.announce, settings)
+        self.accepting = Accepting(clock, records, offers, self.announce)
+        tasks = TaskCalls(clock, records, offers, self.announce)
+        self._call_handlers: dict[str, Callable[[Framework, Like], None]] = {
             "TEARDOWN": lambda framework, _body: self.frameworks.remove(framework),
             "ACCEPT": self.accepting.accept,
             "DECLINE": offers.decline,
@@ -58,7 +55,7 @@ class Master(Daemon):
             "RECONCILE": tasks.reconcile,
             "MESSAGE": tasks.message,
         }
-        self._messages: dict[type, Callable[[AgentRecord, Any], None]] = {
+        self._message_handlers: dict[type, Callable[[AgentRecord, Any], None]] = {
             messages.StatusUpdate: tasks.status_update,
             messages.ExitedExecutor: tasks.executor_exited,
             messages.ExecutorToFramework: tasks.executor_said,
@@ -67,20 +64,23 @@ class Master(Daemon):
         }
 
     def start(self, recovery: float = 0.0) -> None:
-        """Begin to offer; schedulers are refused for `recovery` seconds."""
+        """Start allocating.  If the registry has agents, recover for `recovery` seconds."""
         if self.books.recovered:
             self.recovering = recovery > 0
-            self.after(recovery, self._recovered)
+            self.after(recovery, self._finish_recovery)
             self.after(self.settings.reregister_timeout, self.agents.give_up_recovered)
         self.offers.start()
 
-    def _recovered(self) -> None:
+    def _finish_recovery(self) -> None:
         self.recovering = False
 
     # Schedulers
 
     def caller(self, framework_id: str, stream_id: str | None) -> Framework:
-        """The framework that calls.  Raises Refused if it can't."""
+        """Return the framework that made a call.
+
+        Raises Refused unless it is subscribed with this stream ID.
+        """
         framework = self.books.frameworks.get(framework_id)
         if framework is None:
             raise Refused(400, "Framework cannot be found")
@@ -98,15 +98,15 @@ class Master(Daemon):
         return framework
 
     def carry_out(self, framework: Framework, call: Like) -> None:
-        """Any call but SUBSCRIBE; some mean nothing here."""
+        """Handle any call but SUBSCRIBE.  Calls that the model does not support are ignored."""
         kind = call["type"]
-        if kind in self._calls:
-            self._calls[kind](framework, call.get(kind.lower()) or {})
+        if kind in self._call_handlers:
+            self._call_handlers[kind](framework, call.get(kind.lower()) or {})
 
     # Agents
 
     def hear(self, stream: Stream, message: Any) -> None:
-        """A message of an agent.  Of one that is not registered only that it wants to be counts."""
+        """Handle an agent's message.  From an unregistered agent, accept only a registration."""
         if isinstance(message, messages.RegisterSlave):
             self.agents.register(stream, message)
             return
@@ -116,14 +116,14 @@ class Master(Daemon):
                 return
 
     def take(self, agent: AgentRecord, message: Any) -> None:
-        """A message of a registered agent."""
-        self._messages[type(message)](agent, message)
+        """Pass the message to the handler for its type."""
+        self._message_handlers[type(message)](agent, message)
 
     # Operators
 
     def announce(self, kind: str, body: Json) -> None:
-        """Tell the subscribers of the operator API."""
+        """Send an event to the subscribers of the operator API."""
         if self.observers:
-            self.observers = [one for one in self.observers if not one.closed]
-            for observer in self.observers:
-                observer.send({"type": kind, kind.lower(): body})
+            self.observers = [stream for stream in self.observers if not stream.closed]
+            for subscriber in self.observers:
+                subscriber.send({"type": kind, kind.lower(): body})

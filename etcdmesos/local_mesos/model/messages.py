@@ -1,7 +1,6 @@
-"""Of a task's status updates one is on its way to the scheduler, until that acknowledges it.
+"""The messages between master and agent, named as in Mesos, and the retry of status updates.
 
-Here is what a master and an agent say to each other, by the names that Mesos' own messages have,
-and how updates are repeated.
+An agent sends one update per task at a time, and repeats it until the scheduler acknowledges it.
 """
 
 from __future__ import annotations
@@ -19,38 +18,38 @@ from etcdmesos.local_mesos.model.tasks import Key, Task
 
 @frozen(kw_only=True)
 class RegisterSlave:
-    """What an agent says of itself, for the first time or again."""
+    """An agent's request to register, with its resources and everything that it runs."""
 
     info: Json
-    """AgentInfo; has an `id` if a master ever gave one."""
+    """The AgentInfo.  It has an `id` if a master has assigned one."""
     pid: str
     life: int
-    """Which life of its daemon this is; that one may ask twice."""
+    """The number of this run of the agent process.  It identifies a repeated request."""
     total: Resources = field(repr=False)
-    """All that it has, with what is reserved of it."""
+    """All of the agent's resources, including the reserved ones."""
     tasks: tuple[Task, ...] = ()
     executors: tuple[tuple[Key, Like, str], ...] = ()
-    """Of those that live: whose they are, ExecutorInfo and role."""
+    """The key, ExecutorInfo and role of each live executor."""
     frameworks: tuple[Json, ...] = ()
 
 
 class ReregisterSlave(RegisterSlave):
-    """The same, of an agent that has an id."""
+    """The request to register of an agent that already has an ID."""
 
 
 @frozen
 class PongSlave:
-    """It lives."""
+    """An agent's reply to a ping."""
 
 
 @frozen
 class UnregisterSlave:
-    """Good-bye: its daemon was sent SIGUSR1."""
+    """An agent leaves the cluster, because its process received SIGUSR1."""
 
 
 @frozen
 class StatusUpdate:
-    """An update on its way to the scheduler, and the newest state, which may be later."""
+    """A status update for the scheduler, with the task's latest state, which may be newer."""
 
     framework_id: str
     status: Json
@@ -66,12 +65,12 @@ class ExecutorToFramework:
 
 @frozen
 class ExitedExecutor:
-    """An executor's process ended."""
+    """An executor's process exited."""
 
     framework_id: str
     executor_id: str
     status: int
-    """As wait(2) has it."""
+    """The wait status, as wait(2) returns it."""
 
 
 # From the master
@@ -100,7 +99,7 @@ class RunTask:
     framework_info: Json
     task: Json
     executor: Json
-    """Made by Mesos for a command task."""
+    """The ExecutorInfo.  Mesos generates it for a command task."""
     role: str
 
 
@@ -145,7 +144,7 @@ class UpdateFramework:
 
 @frozen
 class ApplyOperation:
-    """Resources of the agent, as they were and as they are now."""
+    """An offer operation converts the agent's resources `before` into `after`."""
 
     before: Resources
     after: Resources
@@ -153,7 +152,7 @@ class ApplyOperation:
 
 @define(eq=False)
 class UpdateStream:
-    """What a task's scheduler has not acknowledged yet, oldest first; one is on its way."""
+    """A task's unacknowledged status updates, oldest first.  Only the oldest is being sent."""
 
     framework_id: str
     pending: list[Json] = field(factory=list)
@@ -162,7 +161,7 @@ class UpdateStream:
 
 
 class Updates:
-    """All update streams of one life of an agent, on the streams that its disk keeps."""
+    """Sends and retries an agent's status updates.  The streams are checkpointed on its disk."""
 
     def __init__(
         self,
@@ -175,13 +174,13 @@ class Updates:
         self._daemon = daemon
         self._send = send
         self._streams = streams
-        self._retry = retry
-        self._retry_max = retry_max
+        self._first_retry_seconds = retry
+        self._max_retry_seconds = retry_max
         self.paused = True
-        """There is no master."""
+        """Whether sending is paused, because the agent has no master."""
 
     def add(self, framework_id: str, status: Json) -> None:
-        """Take an update; it is sent at once if none of its task is on its way."""
+        """Queue an update, and send it at once unless an earlier one of its task is pending."""
         key = (framework_id, status["task_id"]["value"])
         stream = self._streams.get(key)
         if stream is None:
@@ -191,7 +190,10 @@ class Updates:
             self._forward(stream)
 
     def acknowledge(self, framework_id: str, task_id: str, uuid: str) -> Json | None:
-        """Take an acknowledgement; the update it was for, None if it was for none."""
+        """Remove the acknowledged update, and send the task's next one.
+
+        Returns the acknowledged update, or None if `uuid` is not that of the oldest pending one.
+        """
         key = (framework_id, task_id)
         stream = self._streams.get(key)
         if stream is None or stream.pending[0]["uuid"] != uuid:
@@ -205,39 +207,44 @@ class Updates:
         return head
 
     def drop_framework(self, framework_id: str) -> None:
-        """Nobody is there to acknowledge any more."""
+        """Discard the updates of a removed framework, which will never acknowledge them."""
         for key in [key for key in self._streams if key[0] == framework_id]:
             del self._streams[key]
 
     def resume(self) -> None:
-        """There is a master again: send what is on its way once more."""
+        """Resume sending, and resend each task's oldest pending update."""
         self.paused = False
         for stream in list(self._streams.values()):
             stream.interval = 0.0
             self._forward(stream)
 
     def repeat(self, task_id: str) -> bool:
-        """Send a task's update once more though it is not due; whether there is one."""
-        for (_, one), stream in self._streams.items():
-            if one == task_id and not self.paused:
-                self._say(stream)
+        """Resend a task's pending update before its retry is due.  Return whether one was sent."""
+        for (_, stream_task_id), stream in self._streams.items():
+            if stream_task_id == task_id and not self.paused:
+                self._send_oldest(stream)
                 return True
         return False
 
-    def _say(self, stream: UpdateStream) -> None:
+    def _send_oldest(self, stream: UpdateStream) -> None:
         # The master needs the newest state before the scheduler has it.
         latest = stream.pending[-1]["state"]
         self._send(StatusUpdate(stream.framework_id, stream.pending[0], latest))
 
     def _forward(self, stream: UpdateStream) -> None:
+        """Send the stream's oldest update, and schedule a retry with exponential backoff."""
         if self.paused:
             return
-        self._say(stream)
-        stream.interval = min(stream.interval * 2 or self._retry, self._retry_max)
+        self._send_oldest(stream)
+        stream.interval = min(
+            stream.interval * 2 or self._first_retry_seconds, self._max_retry_seconds
+        )
         stream.attempt += 1
         head = stream.pending[0]
-        self._daemon.after(stream.interval, self._again, stream, head, stream.attempt)
+        self._daemon.after(
+            stream.interval, self._retry_if_unacknowledged, stream, head, stream.attempt
+        )
 
-    def _again(self, stream: UpdateStream, status: Json, attempt: int) -> None:
+    def _retry_if_unacknowledged(self, stream: UpdateStream, status: Json, attempt: int) -> None:
         if stream.pending and stream.pending[0] is status and stream.attempt == attempt:
             self._forward(stream)

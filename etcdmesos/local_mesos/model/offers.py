@@ -1,7 +1,7 @@
-"""Offers of one master: made, refused, taken back.
+"""The master's allocator, which makes, filters and rescinds offers.
 
-Each agent's free resources go as a whole to the framework and role that holds least and wants them
-(dominant resource fairness).  What a framework leaves is not offered to it again for a while.
+All free resources of an agent go to the framework with the lowest dominant share that wants them
+(dominant resource fairness).  Resources that a framework declines are filtered for a while.
 """
 
 from __future__ import annotations
@@ -24,129 +24,137 @@ _MIN_MEM = 32.0
 
 
 def allocatable(free: Resources) -> bool:
-    """Is it enough to be worth an offer?"""
+    """Return whether the resources reach the minimum for an offer."""
     return free.scalar("cpus") >= _MIN_CPUS or free.scalar("mem") >= _MIN_MEM
 
 
-def share(held: Resources, total: Resources) -> float:
-    """The largest part that is held of any one resource."""
-    names = {resources.name_of(kind) for kind in held.scalars}
-    return max((held.scalar(n) / total.scalar(n) for n in names if total.scalar(n)), default=0.0)
+def share(allocated: Resources, total: Resources) -> float:
+    """Return the largest fraction of any one scalar resource that is allocated."""
+    names = {resources.name_of(kind) for kind in allocated.scalars}
+    return max(
+        (allocated.scalar(n) / total.scalar(n) for n in names if total.scalar(n)), default=0.0
+    )
 
 
 class Offers:
-    """The allocator, and what it lent out."""
+    """Offers the agents' free resources to frameworks."""
 
     def __init__(
-        self, daemon: Daemon, books: Books, random: Random, interval: float, region: str
+        self, daemon: Daemon, records: Books, random: Random, interval: float, region: str
     ) -> None:
-        """Agents of other regions than `region` are for frameworks that are REGION_AWARE."""
+        """Create an allocator.  Agents outside `region` go only to REGION_AWARE frameworks."""
         self._daemon = daemon
-        self._books = books
+        self._records = records
         self._random = random
         self._interval = interval
         self._region = region
-        self._looked = daemon.clock.now
-        self._looking = False
-        self._due = False
+        self._last_cycle_time = daemon.clock.now
+        self._cycle_scheduled = False
+        self._allocation_requested = False
 
     def start(self) -> None:
-        """Allocate every so often from now on."""
-        self._look_in(self._interval)
+        """Start the periodic allocation cycle."""
+        self._schedule_cycle(self._interval)
 
-    def _look_in(self, seconds: float) -> None:
-        self._looking = True
-        self._daemon.after(seconds, self._look)
+    def _schedule_cycle(self, seconds: float) -> None:
+        self._cycle_scheduled = True
+        self._daemon.after(seconds, self._run_cycle)
 
-    def _look(self) -> None:
-        # Where nobody wants anything there is no need to look again until somebody does.
-        self._looked = self._daemon.clock.now
-        self._looking = self.allocate()
-        if self._looking:
-            self._look_in(self._interval)
+    def _run_cycle(self) -> None:
+        # The cycle stops while no framework wants offers.  `request_allocation` restarts it.
+        self._last_cycle_time = self._daemon.clock.now
+        self._cycle_scheduled = self.allocate()
+        if self._cycle_scheduled:
+            self._schedule_cycle(self._interval)
 
     def soon(self) -> None:
-        """Allocate at once, though only once however often it is asked for at this instant."""
-        if not self._due:
-            self._due = True
-            self._daemon.after(0.0, self._now)
+        """Schedule an immediate allocation.  Requests at the same instant are merged."""
+        if not self._allocation_requested:
+            self._allocation_requested = True
+            self._daemon.after(0.0, self._run_requested_allocation)
 
-    def _now(self) -> None:
-        if self.allocate() and not self._looking:
-            since = (self._daemon.clock.now - self._looked) % self._interval
-            self._look_in(self._interval - since)
+    def _run_requested_allocation(self) -> None:
+        """Allocate, and restart the periodic cycle on its old schedule if it had stopped."""
+        if self.allocate() and not self._cycle_scheduled:
+            elapsed = (self._daemon.clock.now - self._last_cycle_time) % self._interval
+            self._schedule_cycle(self._interval - elapsed)
 
     def allocate(self) -> bool:
-        """Offer what is free to whom wants it; whether anybody does."""
-        self._due = False
-        books = self._books
+        """Offer the free resources.  Return whether any framework wants offers."""
+        self._allocation_requested = False
+        records = self._records
         demands = [
             (framework, role)
-            for framework in books.frameworks.values()
+            for framework in records.frameworks.values()
             if framework.connected
             for role in framework.roles
             if role not in framework.suppressed
         ]
         if not demands:
             return False
-        self._forget_old_filters()
-        agents = [agent for agent in books.agents.values() if agent.connected]
+        self._drop_expired_filters()
+        agents = [agent for agent in records.agents.values() if agent.connected]
         # Mesos shuffles them, too.
         self._random.shuffle(agents)
-        made: dict[str, list[Offer]] = {}
+        offers_by_framework: dict[str, list[Offer]] = {}
         for agent in agents:
-            free = books.available(agent)
-            elsewhere = agent.hostname in books.registry.offered_elsewhere
-            if elsewhere or not allocatable(free):
+            free = records.available(agent)
+            offered_elsewhere = agent.hostname in records.registry.offered_elsewhere
+            if offered_elsewhere or not allocatable(free):
                 continue
             if len(demands) > 1:
-                demands.sort(key=self._claim)
+                demands.sort(key=self._drf_sort_key)
             for framework, role in demands:
-                part = free.open_to(role)
-                if allocatable(part) and not self._refuses(framework, role, agent, part):
-                    offer = self._make(framework, role, agent, part)
-                    made.setdefault(framework.id, []).append(offer)
+                for_role = free.open_to(role)
+                if allocatable(for_role) and not self._is_filtered(
+                    framework, role, agent, for_role
+                ):
+                    offer = self._create_offer(framework, role, agent, for_role)
+                    offers_by_framework.setdefault(framework.id, []).append(offer)
                     break
-        for framework_id, offers in made.items():
-            framework = books.frameworks[framework_id]
-            shown = [self.render(framework, offer) for offer in offers]
-            framework.send("OFFERS", {"offers": shown})
+        for framework_id, offers in offers_by_framework.items():
+            framework = records.frameworks[framework_id]
+            rendered = [self.render(framework, offer) for offer in offers]
+            framework.send("OFFERS", {"offers": rendered})
         return True
 
-    def _claim(self, demand: tuple[Framework, str]) -> tuple[float, int, str]:
-        """Who comes first, as Mesos' sorter has it: least held, then least often served."""
+    def _drf_sort_key(self, demand: tuple[Framework, str]) -> tuple[float, int, str]:
+        """Order frameworks as Mesos' sorter does: by dominant share, then by number of offers."""
         framework, _ = demand
-        whole = resources.total(agent.total for agent in self._books.agents.values())
-        held = self._books.held(framework)
-        return share(held, whole), framework.offered, framework.id
+        cluster_total = resources.total(agent.total for agent in self._records.agents.values())
+        allocated = self._records.held(framework)
+        return share(allocated, cluster_total), framework.offered, framework.id
 
-    def _refuses(
+    def _is_filtered(
         self, framework: Framework, role: str, agent: AgentRecord, free: Resources
     ) -> bool:
-        where = region(agent.info)
-        remote = bool(where and self._region) and where != self._region
+        """Return whether the agent's region or an offer filter rules out offering `free`."""
+        agent_region = region(agent.info)
+        remote = bool(agent_region and self._region) and agent_region != self._region
         if remote and not framework.capable("REGION_AWARE"):
             return True
         filters = framework.filters.get((agent.id, role), ())
-        return any(one.resources.contains(free) for one in filters)
+        return any(offer_filter.resources.contains(free) for offer_filter in filters)
 
-    def _forget_old_filters(self) -> None:
+    def _drop_expired_filters(self) -> None:
         now = self._daemon.clock.now
-        for framework in self._books.frameworks.values():
+        for framework in self._records.frameworks.values():
             for key, filters in list(framework.filters.items()):
-                framework.filters[key] = [one for one in filters if one.expires > now]
+                framework.filters[key] = [entry for entry in filters if entry.expires > now]
 
-    def _make(self, framework: Framework, role: str, agent: AgentRecord, free: Resources) -> Offer:
-        offer = Offer(self._books.new_id("O"), framework.id, agent.id, role, free)
-        self._books.offers[offer.id] = offer
+    def _create_offer(
+        self, framework: Framework, role: str, agent: AgentRecord, free: Resources
+    ) -> Offer:
+        offer = Offer(self._records.new_id("O"), framework.id, agent.id, role, free)
+        self._records.offers[offer.id] = offer
         agent.free = None
         framework.offered += 1
         return offer
 
     def render(self, framework: Framework, offer: Offer) -> Json:
-        """An offer as the scheduler gets it; the role only for MULTI_ROLE frameworks."""
-        agent = self._books.agents[offer.agent_id]
-        named = framework.capable("MULTI_ROLE")
+        """Return the offer as JSON.  Only MULTI_ROLE frameworks get the allocation role."""
+        agent = self._records.agents[offer.agent_id]
+        multi_role = framework.capable("MULTI_ROLE")
         host, port = agent.hostname, agent.info["port"]
         ip = agent.pid.partition("@")[2].rpartition(":")[0]
         address = {"hostname": host, "ip": ip, "port": port}
@@ -156,64 +164,64 @@ class Offers:
             "agent_id": {"value": offer.agent_id},
             "hostname": host,
             "url": {"scheme": "http", "address": address, "path": "/slave(1)"},
-            "resources": resources.render(offer.resources, role=offer.role, allocated=named),
+            "resources": resources.render(offer.resources, role=offer.role, allocated=multi_role),
         }
         for name in ("attributes", "domain"):
             if name in agent.info:
                 rendered[name] = agent.info[name]
-        window = self._books.registry.maintenance.get(host)
+        window = self._records.registry.maintenance.get(host)
         if window is not None:
             rendered["unavailability"] = unavailability(window)
-        if named:
+        if multi_role:
             rendered["allocation_info"] = {"role": offer.role}
         return rendered
 
     def take_back(self, offer: Offer, *, rescind: bool) -> None:
-        """An offer is void; with `rescind` its framework is told."""
-        if self._books.offers.pop(offer.id, None) is None:
+        """Remove an outstanding offer.  If `rescind` is set, send RESCIND to its framework."""
+        if self._records.offers.pop(offer.id, None) is None:
             return
-        agent = self._books.agents.get(offer.agent_id)
+        agent = self._records.agents.get(offer.agent_id)
         if agent is not None:
             agent.free = None
-        framework = self._books.frameworks.get(offer.framework_id)
+        framework = self._records.frameworks.get(offer.framework_id)
         if rescind and framework is not None:
             framework.send("RESCIND", {"offer_id": {"value": offer.id}})
 
     def decline(self, framework: Framework, decline: Like) -> None:
-        """Offers are not wanted; unknown ones are no error."""
-        for one in decline.get("offer_ids", ()):
-            offer = self._books.offers.get(one["value"])
+        """Handle DECLINE.  Unknown offer IDs are ignored."""
+        for offer_id in decline.get("offer_ids", ()):
+            offer = self._records.offers.get(offer_id["value"])
             if offer is not None and offer.framework_id == framework.id:
                 self.take_back(offer, rescind=False)
                 self.refuse(framework, offer, offer.resources, decline.get("filters", {}))
 
-    def refuse(self, framework: Framework, offer: Offer, left: Resources, filters: Like) -> None:
-        """What a framework leaves of an offer is not offered to it again for a while."""
+    def refuse(self, framework: Framework, offer: Offer, unused: Resources, filters: Like) -> None:
+        """Stop offering the `unused` resources to the framework for `refuse_seconds`."""
         seconds = filters.get("refuse_seconds", DEFAULT_REFUSE_SECONDS)
         if seconds < 0:
             seconds = DEFAULT_REFUSE_SECONDS
-        if seconds > 0 and not left.empty():
-            # A shorter one would be over before the next allocation could respect it.
-            wait = max(min(seconds, _REFUSE_SECONDS_MAX), self._interval)
-            refusal = Filter(left, self._daemon.clock.now + wait)
-            framework.filters.setdefault((offer.agent_id, offer.role), []).append(refusal)
+        if seconds > 0 and not unused.empty():
+            # A filter lasts at least one interval, or it would expire before the next allocation.
+            lifetime = max(min(seconds, _REFUSE_SECONDS_MAX), self._interval)
+            offer_filter = Filter(unused, self._daemon.clock.now + lifetime)
+            framework.filters.setdefault((offer.agent_id, offer.role), []).append(offer_filter)
 
     def revive(self, framework: Framework, revive: Like) -> None:
-        """Offers again, filters forgotten, in these roles (none named: all)."""
-        chosen = set(revive.get("roles", ())) or set(framework.roles)
-        framework.suppressed -= chosen
+        """Handle REVIVE: resume offers and clear filters in the named roles, or in all roles."""
+        roles = set(revive.get("roles", ())) or set(framework.roles)
+        framework.suppressed -= roles
         framework.filters = {
-            key: filters for key, filters in framework.filters.items() if key[1] not in chosen
+            key: filters for key, filters in framework.filters.items() if key[1] not in roles
         }
         self.soon()
 
     def suppress(self, framework: Framework, suppress: Like) -> None:
-        """No offers in these roles (none named: all)."""
+        """Handle SUPPRESS: stop offers in the named roles, or in all roles."""
         framework.suppressed |= set(suppress.get("roles", ())) or set(framework.roles)
 
 
 def unavailability(window: Unavailability) -> Json:
-    """As the v1 API has it."""
+    """Return a maintenance window as the v1 API's Unavailability."""
     start = {"nanoseconds": int(window.start * 1e9)}
     if window.end == float("inf"):
         return {"start": start}
@@ -221,6 +229,6 @@ def unavailability(window: Unavailability) -> Json:
 
 
 def region(info: Like) -> str:
-    """The region of an agent or a master, by its info; "" if it names none."""
-    named = info.get("domain", {}).get("fault_domain", {}).get("region", {})
-    return str(named.get("name", ""))
+    """Return the region in an AgentInfo or MasterInfo, or "" if it has none."""
+    region_info = info.get("domain", {}).get("fault_domain", {}).get("region", {})
+    return str(region_info.get("name", ""))

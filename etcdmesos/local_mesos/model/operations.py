@@ -1,8 +1,8 @@
-"""Nothing is launched, reserved or made a volume but out of what was offered.
+"""The master's handling of ACCEPT.  Operations can use only the resources that were offered.
 
-This is ACCEPT.  An operation that can't be is no error of the ACCEPT that it is part of: Mesos goes
-on with the next one, and only says so to whom gave it an id.  Later offers show it, and what is
-launched on what is not there.
+An invalid operation does not fail its ACCEPT.  Mesos continues with the next operation, and reports
+the error only if the operation has an ID.  Otherwise the failure shows in later offers, or when a
+task is launched on the missing resources.
 """
 
 from __future__ import annotations
@@ -24,48 +24,51 @@ FIELDS = {
     "CREATE": "volumes",
     "DESTROY": "volumes",
 }
-"""Those that there are, and where each names its resources."""
+"""The supported operations on resources, and the field in which each lists its resources."""
 
 
 @dataclass(frozen=True)
 class Conversion:
-    """Resources of an agent, as they were and as they are now."""
+    """The effect of an operation: it converts the resources `before` into `after`."""
 
     before: Resources
     after: Resources
 
     def of(self, amount: Resources) -> Resources:
-        """`amount`, which holds what was, with what is."""
+        """Return `amount` with `before` replaced by `after`."""
         return amount - self.before + self.after
 
 
 def conversion(operation: Like, role: str) -> Conversion:
-    """What an operation of a framework in this role does.  Raises ValueError if it never can."""
+    """Return the effect of an operation by a framework in `role`.  Raises ValueError if invalid."""
     kind = operation["type"]
-    named: Sequence[Like] = operation.get(kind.lower(), {}).get(FIELDS[kind], ())
-    if not named:
+    items: Sequence[Like] = operation.get(kind.lower(), {}).get(FIELDS[kind], ())
+    if not items:
         raise ValueError("No resources specified")
-    for item in named:
-        _check(item, role, of_volumes=kind in ("CREATE", "DESTROY"))
-    there = resources.parse(named)
+    for item in items:
+        _check_resource(item, role, of_volumes=kind in ("CREATE", "DESTROY"))
+    listed = resources.parse(items)
     if kind in ("RESERVE", "UNRESERVE"):
-        before = resources.parse(map(_unreserved, named))
+        stripped = resources.parse(map(_unreserved, items))
     else:
-        before = resources.parse(map(_without_volume, named))
-    made = kind in ("RESERVE", "CREATE")
-    return Conversion(before, there) if made else Conversion(there, before)
+        stripped = resources.parse(map(_without_volume, items))
+    creates = kind in ("RESERVE", "CREATE")
+    return Conversion(stripped, listed) if creates else Conversion(listed, stripped)
 
 
-def check(done: Conversion, offered: Resources, whole: Resources) -> None:
-    """Raises ValueError if it can't be done to what is `offered`, of all that the agent has."""
-    if not offered.contains(done.before):
+def check(change: Conversion, offered: Resources, agent_total: Resources) -> None:
+    """Raise ValueError if the conversion exceeds the offer or reuses a persistence ID."""
+    if not offered.contains(change.before):
         raise ValueError("Invalid operation: the resources are not contained in what was offered")
-    if (done.after.volumes() - done.before.volumes()) & whole.volumes():
+    if (change.after.volumes() - change.before.volumes()) & agent_total.volumes():
         raise ValueError("Persistence ID is already used")
 
 
-def _check(item: Like, role: str, *, of_volumes: bool) -> None:
-    """Nothing is reserved for others, and only what is reserved and no volume can become one."""
+def _check_resource(item: Like, role: str, *, of_volumes: bool) -> None:
+    """Raise ValueError unless the resource is dynamically reserved for `role`.
+
+    It must also be a persistent volume if `of_volumes` is set, and must not be one otherwise.
+    """
     tags = resources.tags_of(item)
     if role == EVERYBODY or tags.get("role") != role:
         raise ValueError(f"A reserve operation was attempted with a resource not of role '{role}'")
@@ -94,84 +97,118 @@ Announce = Callable[[str, Json], None]
 
 
 class Accepting:
-    """ACCEPT of one master."""
+    """Handles the ACCEPT calls of one master."""
 
-    def __init__(self, clock: Clock, books: Books, offers: Offers, announce: Announce) -> None:
-        """`announce` tells the subscribers of the operator API."""
+    def __init__(self, clock: Clock, records: Books, allocator: Offers, publish: Announce) -> None:
+        """Create the handler.  `publish` sends an event to the operator API's subscribers."""
         self._clock = clock
-        self._books = books
-        self._offers = offers
-        self._announce = announce
+        self._records = records
+        self._allocator = allocator
+        self._publish = publish
 
     def accept(self, framework: Framework, accept: Like) -> None:
-        """Spend offers on operations; what is left is free again, behind a filter."""
-        offer_ids = [one["value"] for one in accept.get("offer_ids", ())]
-        asked = accept.get("operations", ())
-        mine = {one.id: one for one in self._books.offers_of(framework_id=framework.id)}
-        error = validation.offers_error(offer_ids, {i: one.agent_id for i, one in mine.items()})
-        spent = [one for one in mine.values() if one.id in offer_ids]
-        for offer in spent:
-            self._offers.take_back(offer, rescind=False)
-        if error is not None or not spent:
+        """Apply the call's operations to its offers, then release and filter unused resources."""
+        offer_ids = [offer_id["value"] for offer_id in accept.get("offer_ids", ())]
+        operations = accept.get("operations", ())
+        outstanding = {
+            offer.id: offer for offer in self._records.offers_of(framework_id=framework.id)
+        }
+        error = validation.offers_error(
+            offer_ids, {offer_id: offer.agent_id for offer_id, offer in outstanding.items()}
+        )
+        accepted = [offer for offer in outstanding.values() if offer.id in offer_ids]
+        for offer in accepted:
+            self._allocator.take_back(offer, rescind=False)
+        if error is not None or not accepted:
             text = f"Task launched with invalid offers: {error or 'No offers specified'}"
-            self._refuse(framework, _launched(asked), "TASK_DROPPED", text, "REASON_INVALID_OFFERS")
+            self._reject_tasks(
+                framework,
+                _tasks_to_launch(operations),
+                "TASK_DROPPED",
+                text,
+                "REASON_INVALID_OFFERS",
+            )
             return
-        left, first = resources.total(offer.resources for offer in spent), spent[0]
-        agent = self._books.agents[first.agent_id]
-        for operation in asked:
+        remaining = resources.total(offer.resources for offer in accepted)
+        first_offer = accepted[0]
+        agent = self._records.agents[first_offer.agent_id]
+        for operation in operations:
             kind = operation.get("type")
             if kind in FIELDS:
-                left = self._operate(framework, agent, operation, left, first.role)
+                remaining = self._apply_and_report(
+                    framework, agent, operation, remaining, first_offer.role
+                )
             elif kind == "LAUNCH":
-                left = self._launch(framework, agent, operation, left, first.role)
+                remaining = self._launch(framework, agent, operation, remaining, first_offer.role)
             elif kind == "LAUNCH_GROUP":
                 group = operation.get("launch_group", {}).get("task_group", {}).get("tasks", [])
                 text = "The embedded Mesos does not launch task groups"
-                self._refuse(framework, group, "TASK_ERROR", text, "REASON_TASK_GROUP_INVALID")
-        # What is left of several offers of one agent is one amount; one filter is enough.
-        self._offers.refuse(framework, first, left, accept.get("filters", {}))
+                self._reject_tasks(
+                    framework, group, "TASK_ERROR", text, "REASON_TASK_GROUP_INVALID"
+                )
+        # All offers come from one agent, so one filter covers their unused resources.
+        self._allocator.refuse(framework, first_offer, remaining, accept.get("filters", {}))
 
     # Operations on resources
 
-    def _operate(
-        self, framework: Framework, agent: AgentRecord, asked: Like, left: Resources, role: str
+    def _apply_and_report(
+        self,
+        framework: Framework,
+        agent: AgentRecord,
+        operation: Like,
+        remaining: Resources,
+        role: str,
     ) -> Resources:
-        """What is left of the offers, as it is after RESERVE, CREATE and so on."""
-        said = {"operation_id": asked.get("id"), "agent_id": {"value": agent.id}}
-        try:
-            left = self.convert(agent, asked, left, role)
-        except ValueError as error:
-            said |= {"state": "OPERATION_ERROR", "message": str(error)}
-        else:
-            said["state"] = "OPERATION_FINISHED"
-        if asked.get("id") is not None:
-            framework.send("UPDATE_OPERATION_STATUS", {"status": said})
-        return left
+        """Apply an operation on resources, and report its outcome if it has an ID.
 
-    def convert(self, agent: AgentRecord, asked: Like, left: Resources, role: str) -> Resources:
-        """Carry an operation out; what becomes of `left`.  Raises ValueError if it can't be."""
-        done = conversion(asked, role)
-        check(done, left, agent.total)
-        agent.total = done.of(agent.total)
+        Returns the `remaining` offered resources as they are after the operation.
+        """
+        status = {"operation_id": operation.get("id"), "agent_id": {"value": agent.id}}
+        try:
+            remaining = self.convert(agent, operation, remaining, role)
+        except ValueError as error:
+            status |= {"state": "OPERATION_ERROR", "message": str(error)}
+        else:
+            status["state"] = "OPERATION_FINISHED"
+        if operation.get("id") is not None:
+            framework.send("UPDATE_OPERATION_STATUS", {"status": status})
+        return remaining
+
+    def convert(
+        self, agent: AgentRecord, operation: Like, remaining: Resources, role: str
+    ) -> Resources:
+        """Apply an operation to the agent, and return the converted `remaining` resources.
+
+        Raises ValueError if the operation is invalid.
+        """
+        change = conversion(operation, role)
+        check(change, remaining, agent.total)
+        agent.total = change.of(agent.total)
         agent.free = None
-        agent.stream.send(ApplyOperation(done.before, done.after))
-        return done.of(left)
+        agent.stream.send(ApplyOperation(change.before, change.after))
+        return change.of(remaining)
 
     # Tasks
 
     def _launch(
-        self, framework: Framework, agent: AgentRecord, asked: Like, left: Resources, role: str
+        self,
+        framework: Framework,
+        agent: AgentRecord,
+        operation: Like,
+        remaining: Resources,
+        role: str,
     ) -> Resources:
-        infos = asked.get("launch", {}).get("task_infos", [])
-        spoilt = resources.error(infos)
-        if spoilt is not None:
-            self._refuse(framework, infos, "TASK_ERROR", spoilt, "REASON_TASK_INVALID")
-            return left
+        """Launch the tasks of a LAUNCH operation, and return the offered resources that remain."""
+        infos = operation.get("launch", {}).get("task_infos", [])
+        error = resources.error(infos)
+        if error is not None:
+            self._reject_tasks(framework, infos, "TASK_ERROR", error, "REASON_TASK_INVALID")
+            return remaining
         for info in infos:
-            left = self._launch_one(framework, agent, info, left, role)
-        return left
+            remaining = self._launch_task(framework, agent, info, remaining, role)
+        return remaining
 
-    def _refuse(
+    def _reject_tasks(
         self, framework: Framework, infos: Iterable[Like], state: str, text: str, reason: str
     ) -> None:
         for info in infos:
@@ -185,54 +222,68 @@ class Accepting:
             )
             framework.send("UPDATE", {"status": status})
 
-    def _launch_one(
-        self, framework: Framework, agent: AgentRecord, given: Json, left: Resources, role: str
+    def _launch_task(
+        self,
+        framework: Framework,
+        agent: AgentRecord,
+        requested: Json,
+        remaining: Resources,
+        role: str,
     ) -> Resources:
-        info = validation.normalized_task(given, framework.id, role)
-        own = info.get("executor", {})
-        executor_id = own.get("executor_id", {}).get("value", "")
+        """Launch or reject one task, and return the offered resources that remain."""
+        info = validation.normalized_task(requested, framework.id, role)
+        executor_info = info.get("executor", {})
+        executor_id = executor_info.get("executor_id", {}).get("value", "")
         existing, _ = agent.executors.get((framework.id, executor_id), (None, ""))
         error = validation.task_error(
             info,
             framework_id=framework.id,
             agent_id=agent.id,
-            known=self._books.find_task(framework.id, info["task_id"]["value"]) is not None,
+            known=self._records.find_task(framework.id, info["task_id"]["value"]) is not None,
             existing_executor=existing,
-            left=left,
+            left=remaining,
             role=role,
         )
         if error is not None:
-            self._refuse(framework, [given], "TASK_ERROR", error, "REASON_TASK_INVALID")
-            return left
-        registry = self._books.registry
+            self._reject_tasks(framework, [requested], "TASK_ERROR", error, "REASON_TASK_INVALID")
+            return remaining
+        registry = self._records.registry
         if registry.launches_to_refuse:
             registry.launches_to_refuse -= 1
             text = f"Not authorized to launch as user '{framework.info['user']}'"
-            self._refuse(framework, [given], "TASK_ERROR", text, "REASON_TASK_UNAUTHORIZED")
-            return left
+            self._reject_tasks(
+                framework, [requested], "TASK_ERROR", text, "REASON_TASK_UNAUTHORIZED"
+            )
+            return remaining
         task = Task(framework.id, info, role)
         agent.tasks[framework.id, task.id] = task
         agent.free = None
-        if own:
-            agent.executors.setdefault((framework.id, executor_id), (own, role))
-        self._announce("TASK_ADDED", {"task": task.for_operator()})
-        agent.stream.send(RunTask(framework.info, info, own or _of_command(task), role))
-        taken = task.amount if existing else task.amount + resources.parse(own.get("resources", ()))
-        return left - taken
+        if executor_info:
+            agent.executors.setdefault((framework.id, executor_id), (executor_info, role))
+        self._publish("TASK_ADDED", {"task": task.for_operator()})
+        agent.stream.send(
+            RunTask(framework.info, info, executor_info or _command_executor_info(task), role)
+        )
+        consumed = (
+            task.amount
+            if existing
+            else task.amount + resources.parse(executor_info.get("resources", ()))
+        )
+        return remaining - consumed
 
 
-def _launched(asked: Iterable[Like]) -> list[Json]:
-    """The tasks of all LAUNCHes."""
+def _tasks_to_launch(operations: Iterable[Like]) -> list[Json]:
+    """Return the TaskInfos of all LAUNCH operations."""
     return [
         info
-        for operation in asked
+        for operation in operations
         if operation.get("type") == "LAUNCH"
         for info in operation.get("launch", {}).get("task_infos", [])
     ]
 
 
-def _of_command(task: Task) -> Json:
-    """The executor that Mesos brings along for a command task."""
+def _command_executor_info(task: Task) -> Json:
+    """Return the ExecutorInfo that Mesos generates for a command task."""
     return {
         "executor_id": {"value": task.id},
         "framework_id": {"value": task.framework_id},

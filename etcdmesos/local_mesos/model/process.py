@@ -1,7 +1,6 @@
-"""A process that is stopped does later what it was asked to, and one that has ended does nothing.
+"""The parts that masters and agents share: clock, connections, process life cycle and settings.
 
-Here is what masters and agents have in common: time, connections, their lives, and settings, which
-are Mesos' own flags with Mesos' own defaults.
+The settings are Mesos' own flags, with Mesos' own defaults.
 """
 
 from __future__ import annotations
@@ -13,11 +12,11 @@ from attrs import frozen
 
 Json: TypeAlias = dict[str, Any]
 Like: TypeAlias = Mapping[str, Any]
-"""JSON that is only read."""
+"""A read-only JSON object."""
 
 
 class Timer(Protocol):
-    """A call that is still to come, unless it is cancelled."""
+    """A scheduled call that can be cancelled."""
 
     def cancel(self) -> object: ...
 
@@ -29,19 +28,19 @@ class Clock(Protocol):
     def now(self) -> float: ...
 
     def call_after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call `function(*arguments)` in `delay` seconds, never from here."""
+        """Call `function(*arguments)` in `delay` seconds, and never synchronously."""
         ...
 
 
 class Stream(Protocol):
-    """Our end of a connection.  What is sent arrives in order, or not at all."""
+    """The local end of a connection.  Messages arrive in order, or not at all."""
 
     on_end: Callable[[], None] | None
-    """Called when the other end is gone, and not when we close ours."""
+    """The callback for a close by the remote end.  A local `close` does not trigger it."""
 
     @property
     def closed(self) -> bool:
-        """Whether either end is gone."""
+        """Return whether either end has closed the connection."""
         ...
 
     def send(self, message: Any, /) -> None: ...
@@ -50,7 +49,7 @@ class Stream(Protocol):
 
 
 class Daemon:
-    """One life of one process.  Whatever comes while it is stopped waits; once dead, nothing."""
+    """One run of a process.  It defers calls while paused, and drops them once terminated."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -59,7 +58,7 @@ class Daemon:
         self._inbox: list[tuple[Callable[..., object], Any]] = []
 
     def do(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Call now, or when the process goes on; not at all once it has ended."""
+        """Call `function` now, or on resume if paused.  Do nothing if the process terminated."""
         if not self.running:
             return
         if self.paused:
@@ -68,15 +67,15 @@ class Daemon:
             function(*arguments)
 
     def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call in `delay` seconds, on the same terms."""
+        """Dispatch a call to `function` in `delay` seconds."""
         return self.clock.call_after(delay, self.do, function, *arguments)
 
     def pause(self) -> None:
-        """SIGSTOP: sockets stay open, nothing is done."""
+        """Act on SIGSTOP: keep the sockets open, and defer all calls."""
         self.paused = self.running
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Act on SIGCONT: run the deferred calls in order."""
         if not self.paused:
             return
         self.paused = False
@@ -85,14 +84,14 @@ class Daemon:
             self.do(function, *arguments)
 
     def end(self) -> None:
-        """Nothing is done any more."""
+        """Terminate the process, and drop its deferred calls."""
         self.running = self.paused = False
         self._inbox.clear()
 
 
 @frozen(kw_only=True, slots=False)
 class MasterSettings:
-    """Times are in seconds."""
+    """The flags of a master.  Times are in seconds."""
 
     heartbeat_interval: float = 15.0
     allocation_interval: float = 1.0
@@ -101,22 +100,22 @@ class MasterSettings:
     reregister_timeout: float = 600.0
     """How long a new master waits for the agents of its registry."""
     region: str = ""
-    """Agents of other regions are offered to frameworks that are REGION_AWARE only."""
+    """The master's region.  Only REGION_AWARE frameworks get offers from other regions."""
 
 
 @frozen(kw_only=True, slots=False)
 class AgentSettings:
-    """Times are in seconds."""
+    """The flags of an agent.  Times are in seconds."""
 
     registration_timeout: float = 60.0
-    """For an executor to subscribe, fetching apart."""
+    """The time that a new executor has to subscribe, not counting the fetch."""
     reregistration_timeout: float = 2.0
-    """For executors to come back to an agent daemon that was restarted."""
+    """The time that executors have to subscribe again after an agent restart."""
     shutdown_grace: float = 5.0
-    """For executors that name none of their own."""
+    """The shutdown grace period of executors that do not set their own."""
     recovery_timeout: float = 900.0
     update_retry: float = 10.0
     update_retry_max: float = 600.0
     registration_backoff: float = 1.0
-    """The first pause between two attempts to register; each further one is twice as long."""
+    """The first pause between two attempts to register.  It doubles with each attempt."""
     registration_backoff_max: float = 60.0

@@ -1,9 +1,11 @@
-"""Arithmetic on Mesos' resources: add, subtract, contain; from JSON and to it.  Pure.
+"""Pure functions that add, subtract, compare, parse and render Mesos resources.
 
-Amounts are thousandths held as integers, because that is the precision Mesos itself keeps and
-because floats drift when tasks come and go for a week.  What is free for everybody goes by its
-name; what is reserved, a volume or on a disk of its own is `Tagged`.  Roles of an allocation are
-not kept here: who got the resources is the allocator's business.
+Scalars are integer thousandths, because Mesos keeps that precision, and because floats drift when
+tasks come and go for a week.
+
+Resources are keyed by their "kind".  The kind of a plain unreserved resource is its name.  The kind
+of a reservation, a volume or a separate disk is a `TaggedKind`.  The allocator tracks allocation
+roles, so they are not stored here.
 """
 
 from __future__ import annotations
@@ -18,16 +20,18 @@ from etcdmesos.local_mesos.model.process import Json, Like
 Range = tuple[int, int]
 
 # The order in which Mesos' `mesos-agent --resources=ports;cpus;mem;disk` lists them.
-_ORDER = ("ports", "cpus", "mem", "disk")
-_AMOUNTS = frozenset({"name", "type", "scalar", "ranges", "set", "allocation_info"})
+_NAME_ORDER = ("ports", "cpus", "mem", "disk")
+_NON_TAG_FIELDS = frozenset({"name", "type", "scalar", "ranges", "set", "allocation_info"})
 
 EVERYBODY = "*"
 """The role for which nothing can be reserved."""
 
 
 class Tagged(str):
-    """A name, and what tells this resource from others of that name, in the format of frameworks
-    without RESERVATION_REFINEMENT."""
+    """A resource's name, with the tags (role, reservation, disk) that set it apart from others.
+
+    The tags have the format that frameworks without RESERVATION_REFINEMENT use.
+    """
 
     __slots__ = ("name", "tags")
     name: str
@@ -35,34 +39,35 @@ class Tagged(str):
 
     @classmethod
     def of(cls, name: str, tags: Like) -> Tagged:
-        """As Mesos compares them: where a volume is mounted does not matter."""
-        same = dict(tags)
-        if disk := same.get("disk"):
-            same["disk"] = {key: disk[key] for key in ("source",) if key in disk}
-            same["disk"]["id"] = disk.get("persistence", {}).get("id", "")
-        tagged = cls(f"{name} {json.dumps(same, sort_keys=True)}")
-        tagged.name, tagged.tags = name, tags
+        """Build a kind that compares as in Mesos, which ignores where a volume is mounted."""
+        compared_tags = dict(tags)
+        if disk := compared_tags.get("disk"):
+            compared_tags["disk"] = {key: disk[key] for key in ("source",) if key in disk}
+            compared_tags["disk"]["id"] = disk.get("persistence", {}).get("id", "")
+        tagged = cls(f"{name} {json.dumps(compared_tags, sort_keys=True)}")
+        tagged.name = name
+        tagged.tags = tags
         return tagged
 
 
 def name_of(kind: str) -> str:
-    """`cpus` and so on."""
+    """Return the resource name of a kind, such as `cpus`."""
     return kind.name if isinstance(kind, Tagged) else kind
 
 
 def role_of(kind: str) -> str:
-    """For whom it is reserved."""
+    """Return the role that a kind of resource is reserved for, or "*"."""
     return str(kind.tags.get("role", EVERYBODY)) if isinstance(kind, Tagged) else EVERYBODY
 
 
 def volume_of(kind: str) -> str:
-    """The id of the persistent volume that it is; "" if it is none."""
+    """Return the persistence ID of a kind of resource, or "" if it is not a volume."""
     if not isinstance(kind, Tagged):
         return ""
     return str(kind.tags.get("disk", {}).get("persistence", {}).get("id", ""))
 
 
-def _merge(ranges: Iterable[Range]) -> tuple[Range, ...]:
+def _merge_ranges(ranges: Iterable[Range]) -> tuple[Range, ...]:
     merged: list[Range] = []
     for begin, end in sorted(ranges):
         if merged and begin <= merged[-1][1] + 1:
@@ -72,17 +77,17 @@ def _merge(ranges: Iterable[Range]) -> tuple[Range, ...]:
     return tuple(merged)
 
 
-def _without(ranges: tuple[Range, ...], taken: Range) -> tuple[Range, ...]:
-    left: list[Range] = []
+def _subtract_range(ranges: tuple[Range, ...], removed: Range) -> tuple[Range, ...]:
+    remaining: list[Range] = []
     for begin, end in ranges:
-        if taken[1] < begin or taken[0] > end:
-            left.append((begin, end))
+        if removed[1] < begin or removed[0] > end:
+            remaining.append((begin, end))
             continue
-        if begin < taken[0]:
-            left.append((begin, taken[0] - 1))
-        if end > taken[1]:
-            left.append((taken[1] + 1, end))
-    return tuple(left)
+        if begin < removed[0]:
+            remaining.append((begin, removed[0] - 1))
+        if end > removed[1]:
+            remaining.append((removed[1] + 1, end))
+    return tuple(remaining)
 
 
 @dataclass(frozen=True)
@@ -97,70 +102,76 @@ class Resources:
         for kind, amount in other.scalars.items():
             scalars[kind] = scalars.get(kind, 0) + amount
         ranges = dict(self.ranges)
-        for kind, given in other.ranges.items():
-            ranges[kind] = _merge((*ranges.get(kind, ()), *given))
+        for kind, added in other.ranges.items():
+            ranges[kind] = _merge_ranges((*ranges.get(kind, ()), *added))
         return Resources(scalars, ranges)
 
     def __sub__(self, other: Resources) -> Resources:
-        """What is left; never below nothing."""
+        """Subtract `other`.  No amount goes below zero."""
         scalars = dict(self.scalars)
         for kind, amount in other.scalars.items():
             scalars[kind] = max(0, scalars.get(kind, 0) - amount)
         ranges = dict(self.ranges)
-        for kind, taken in other.ranges.items():
-            left = ranges.get(kind, ())
-            for one in taken:
-                left = _without(left, one)
-            ranges[kind] = left
+        for kind, removed in other.ranges.items():
+            remaining = ranges.get(kind, ())
+            for removed_range in removed:
+                remaining = _subtract_range(remaining, removed_range)
+            ranges[kind] = remaining
         return Resources(
             {kind: amount for kind, amount in scalars.items() if amount},
-            {kind: left for kind, left in ranges.items() if left},
+            {kind: remaining for kind, remaining in ranges.items() if remaining},
         )
 
     def contains(self, other: Resources) -> bool:
-        """Is all of `other` in here?"""
+        """Return whether these resources include all of `other`."""
         for kind, amount in other.scalars.items():
             if amount > self.scalars.get(kind, 0):
                 return False
         for kind, wanted in other.ranges.items():
-            have = self.ranges.get(kind, ())
-            if not all(any(b <= begin and end <= e for b, e in have) for begin, end in wanted):
+            own = self.ranges.get(kind, ())
+            if not all(any(b <= begin and end <= e for b, e in own) for begin, end in wanted):
                 return False
         return True
 
     def empty(self) -> bool:
-        """Nothing at all?"""
+        """Return whether there are no resources at all."""
         return not any(self.scalars.values()) and not any(self.ranges.values())
 
     def scalar(self, name: str) -> float:
-        """The amount of a scalar resource, whatever its kind; 0.0 if there is none."""
+        """Return the amount of a scalar resource, summed over all its kinds."""
         return sum(n for kind, n in self.scalars.items() if name_of(kind) == name) / 1000
 
     def kinds(self) -> list[str]:
-        """Those present, in Mesos' order: what is free for everybody comes first."""
+        """Return the kinds present in Mesos' order, which puts untagged resources first."""
 
-        def place(kind: str) -> tuple[bool, int, str]:
+        def sort_key(kind: str) -> tuple[bool, int, str]:
             name = name_of(kind)
-            return isinstance(kind, Tagged), _ORDER.index(name) if name in _ORDER else 9, kind
+            return (
+                isinstance(kind, Tagged),
+                _NAME_ORDER.index(name) if name in _NAME_ORDER else 9,
+                kind,
+            )
 
-        return sorted([*self.scalars, *self.ranges], key=place)
+        return sorted([*self.scalars, *self.ranges], key=sort_key)
 
     def open_to(self, role: str) -> Resources:
-        """What of it a framework may have in this role."""
-        return self._those(role, EVERYBODY)
+        """Return the resources that are unreserved or reserved for `role`."""
+        return self._with_roles(role, EVERYBODY)
 
     @property
     def reserved(self) -> dict[str, Resources]:
-        """By role, what is reserved for it."""
+        """Return the reserved resources, by role."""
         kinds = (*self.scalars, *self.ranges)
-        return {role: self._those(role) for role in sorted({*map(role_of, kinds)} - {EVERYBODY})}
+        return {
+            role: self._with_roles(role) for role in sorted({*map(role_of, kinds)} - {EVERYBODY})
+        }
 
     @property
     def unreserved(self) -> Resources:
-        """What is free for everybody."""
-        return self._those(EVERYBODY)
+        """Return the resources that are not reserved for any role."""
+        return self._with_roles(EVERYBODY)
 
-    def _those(self, *roles: str) -> Resources:
+    def _with_roles(self, *roles: str) -> Resources:
         if not any(isinstance(kind, Tagged) for kind in (*self.scalars, *self.ranges)):
             return self if EVERYBODY in roles else NONE
         return Resources(
@@ -169,7 +180,7 @@ class Resources:
         )
 
     def volumes(self) -> frozenset[str]:
-        """The ids of the persistent volumes in it."""
+        """Return the IDs of the persistent volumes among these resources."""
         return frozenset(filter(None, map(volume_of, self.scalars)))
 
 
@@ -177,7 +188,7 @@ NONE = Resources()
 
 
 def total(parts: Iterable[Resources]) -> Resources:
-    """The sum of all parts."""
+    """Return the sum of all parts."""
     result = NONE
     for part in parts:
         result = result + part
@@ -188,24 +199,31 @@ def total(parts: Iterable[Resources]) -> Resources:
 
 
 def parse(resources: Iterable[Like]) -> Resources:
-    """Read a repeated `Resource` in JSON; ValueError for what is neither scalar nor ranges."""
+    """Parse a JSON list of `Resource`.
+
+    Raises ValueError for types other than scalar and ranges.
+    """
     scalars: dict[str, int] = {}
     ranges: dict[str, tuple[Range, ...]] = {}
     for resource in resources:
-        kind, type_ = _kind(resource), resource.get("type")
+        kind = _kind(resource)
+        type_ = resource.get("type")
         if type_ == "SCALAR":
             amount = round(float(resource["scalar"]["value"]) * 1000)
             scalars[kind] = scalars.get(kind, 0) + amount
         elif type_ == "RANGES":
-            ranges[kind] = _merge((*ranges.get(kind, ()), *_pairs(resource)))
+            ranges[kind] = _merge_ranges((*ranges.get(kind, ()), *_parse_ranges(resource)))
         else:
             raise ValueError(f"Invalid resource type {type_}")
     return Resources(scalars, ranges)
 
 
 def tags_of(resource: Like) -> Json:
-    """What tells a resource in JSON from others of its name."""
-    tags = {key: value for key, value in resource.items() if key not in _AMOUNTS}
+    """Return the fields that set a JSON resource apart from others of the same name.
+
+    `reservations` is converted to the older `role` and `reservation` fields.
+    """
+    tags = {key: value for key, value in resource.items() if key not in _NON_TAG_FIELDS}
     for reservation in tags.pop("reservations", ()):
         rest = {k: v for k, v in reservation.items() if k not in ("type", "role")}
         tags["role"] = reservation.get("role", EVERYBODY)
@@ -217,18 +235,22 @@ def tags_of(resource: Like) -> Json:
 
 
 def _kind(resource: Like) -> str:
-    name, tags = str(resource.get("name", "")), tags_of(resource)
+    name = str(resource.get("name", ""))
+    tags = tags_of(resource)
     return Tagged.of(name, tags) if tags else name
 
 
-def _pairs(item: Like) -> list[Range]:
-    given = item.get("ranges", {}).get("range", [])
-    return [(int(one["begin"]), int(one["end"])) for one in given]
+def _parse_ranges(item: Like) -> list[Range]:
+    ranges = item.get("ranges", {}).get("range", [])
+    return [(int(bounds["begin"]), int(bounds["end"])) for bounds in ranges]
 
 
 def render(resources: Resources, *, role: str | None = None, allocated: bool = False) -> list[Json]:
-    """Write a repeated `Resource`; `role` adds for whom each is reserved, `allocated` adds
-    allocation_info as well."""
+    """Return the resources as a JSON list of `Resource`.
+
+    If `role` is set, unreserved resources get the explicit role "*".  If `allocated` is set too,
+    each resource gets an `allocation_info` that names `role`.
+    """
     rendered: list[Json] = []
     for kind in resources.kinds():
         item: Json = {"name": name_of(kind)}
@@ -250,12 +272,12 @@ def render(resources: Resources, *, role: str | None = None, allocated: bool = F
 
 
 def number(value: float) -> str:
-    """A scalar as Mesos prints it: no zeros at the end."""
+    """Format a scalar as Mesos does, without trailing zeros."""
     return f"{value:.3f}".rstrip("0").rstrip(".")
 
 
 def duration(seconds: float) -> str:
-    """As Mesos prints a Duration: `4secs`, `15mins`, `1.5secs`."""
+    """Format a duration as Mesos does: `4secs`, `15mins`, `1.5secs`."""
     for size, unit in ((604800, "weeks"), (86400, "days"), (3600, "hrs"), (60, "mins")):
         if seconds >= size and seconds % size == 0:
             return f"{int(seconds // size)}{unit}"
@@ -269,28 +291,28 @@ def _range_text(ranges: tuple[Range, ...], separator: str) -> str:
 
 
 def describe(resources: Resources, role: str) -> str:
-    """The text in Mesos' messages: `cpus(allocated: *):1; mem(allocated: *):1024`."""
+    """Format resources as in Mesos' messages: `cpus(allocated: *):1; mem(allocated: *):1024`."""
     parts = []
     for kind in resources.kinds():
         if kind in resources.ranges:
             value = _range_text(resources.ranges[kind], ", ")
         else:
             value = number(resources.scalars[kind] / 1000)
-        for_whom = role_of(kind)
-        reserved = "" if for_whom == EVERYBODY else f"(reservations: [(DYNAMIC,{for_whom})])"
+        owner_role = role_of(kind)
+        reserved = "" if owner_role == EVERYBODY else f"(reservations: [(DYNAMIC,{owner_role})])"
         volume = f"[{volume_of(kind)}]" if volume_of(kind) else ""
         parts.append(f"{name_of(kind)}(allocated: {role}){reserved}{volume}:{value}")
     return "; ".join(parts)
 
 
 def summary(resources: Resources) -> Json:
-    """The short object of /state: `{"disk":0.0,"mem":0.0,"gpus":0.0,"cpus":0.0}` and more."""
+    """Return the short form that /state uses, like `{"disk":0.0,"mem":0.0,"gpus":0.0,...}`."""
     result: Json = {name: resources.scalar(name) for name in ("disk", "mem", "gpus", "cpus")}
     ranges: dict[str, tuple[Range, ...]] = {}
     for kind in resources.kinds():
         if kind in resources.ranges:
             name = name_of(kind)
-            ranges[name] = _merge((*ranges.get(name, ()), *resources.ranges[kind]))
+            ranges[name] = _merge_ranges((*ranges.get(name, ()), *resources.ranges[kind]))
             result[name] = _range_text(ranges[name], ", ")
         else:
             result[name_of(kind)] = resources.scalar(name_of(kind))
@@ -298,49 +320,51 @@ def summary(resources: Resources) -> Json:
 
 
 def allocated_to(resources: Iterable[Like], role: str) -> list[Json]:
-    """The resources of a task or executor with the role they were allocated to filled in."""
+    """Return the JSON resources, with `role` as the allocation role wherever none is set."""
     allocated = {"role": role}
-    return [{**one, "allocation_info": one.get("allocation_info", allocated)} for one in resources]
+    return [
+        {**item, "allocation_info": item.get("allocation_info", allocated)} for item in resources
+    ]
 
 
-# What Mesos refuses
+# Validation
 
 
 def error(tasks: Iterable[Like]) -> str | None:
-    """Why nothing of what is launched together can be, or None; one bad resource is enough."""
+    """Return the error for the first invalid resource of these tasks or their executors, if any."""
     for task in tasks:
         for item in (*task.get("resources", []), *task.get("executor", {}).get("resources", [])):
-            if why := _invalid(item):
-                return f"Resource '{_text(item)}' is invalid: {why}"
+            if reason := _resource_error(item):
+                return f"Resource '{_format_resource(item)}' is invalid: {reason}"
     return None
 
 
-def _invalid(item: Like) -> str | None:
+def _resource_error(item: Like) -> str | None:
     kind = item["type"]
-    given = {name for name in ("scalar", "ranges", "set") if name in item}
+    value_fields = {name for name in ("scalar", "ranges", "set") if name in item}
     if not item["name"]:
         return "Empty resource name"
     if kind == "TEXT":
         return "Unsupported resource type"
-    if given != {kind.lower()}:
+    if value_fields != {kind.lower()}:
         return f"Invalid {kind.lower()} resource"
     if kind == "SCALAR":
         value = float(item["scalar"]["value"])
         return "Invalid scalar resource: value <= 0" if value and round(value * 1000) <= 0 else None
     if kind == "RANGES":
-        pairs = sorted(_pairs(item))
+        pairs = sorted(_parse_ranges(item))
         if any(begin > end for begin, end in pairs):
             return "Invalid ranges resource: begin > end"
-        if any(one[1] >= other[0] for one, other in pairwise(pairs)):
+        if any(lower[1] >= upper[0] for lower, upper in pairwise(pairs)):
             return "Invalid ranges resource: overlapping ranges"
     return None
 
 
-def _text(item: Like) -> str:
+def _format_resource(item: Like) -> str:
     role = item.get("allocation_info", {}).get("role")
     name = item["name"] if role is None else f"{item['name']}(allocated: {role})"
     if item["type"] == "SCALAR":
         return f"{name}:{number(float(item.get('scalar', {}).get('value', 0)))}"
     if item["type"] == "SET":
         return f"{name}:{{{', '.join(item.get('set', {}).get('item', []))}}}"
-    return f"{name}:{_range_text(tuple(_pairs(item)), ', ')}"
+    return f"{name}:{_range_text(tuple(_parse_ranges(item)), ', ')}"

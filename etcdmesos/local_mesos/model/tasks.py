@@ -1,7 +1,7 @@
-"""A task that is over never runs again, and an agent's disk outlives its daemon.
+"""Records of tasks, executors and an agent's disk, and the agent's interface to its machine.
 
-Tasks, executors and disks as masters and agents keep them, and what an agent needs of its machine.
-Data and pure conversions; who may change them is decided elsewhere.
+A terminal task never runs again, and an agent's disk outlives the agent process.  This module holds
+only data and pure conversions.
 """
 
 from __future__ import annotations
@@ -29,27 +29,27 @@ TERMINAL_STATES = frozenset(
         "TASK_GONE_BY_OPERATOR",
     }
 )
-_FINER = frozenset(
+_PARTITION_AWARE_STATES = frozenset(
     {"TASK_UNREACHABLE", "TASK_DROPPED", "TASK_GONE", "TASK_GONE_BY_OPERATOR", "TASK_UNKNOWN"}
 )
 
 Key = tuple[str, str]
-"""Framework id, and the id of a task or an executor."""
+"""A framework ID, and the ID of a task or an executor."""
 
 
 def terminal(state: str) -> bool:
-    """Does a task in this state never run again?"""
+    """Return whether a task in this state will never run again."""
     return state in TERMINAL_STATES
 
 
 def capable(framework_info: Like, capability: str) -> bool:
-    """Did the framework subscribe with this capability?"""
-    return any(one.get("type") == capability for one in framework_info.get("capabilities", ()))
+    """Return whether the framework subscribed with this capability."""
+    return any(item.get("type") == capability for item in framework_info.get("capabilities", ()))
 
 
 def legible(state: str, framework_info: Like) -> str:
-    """The state as this framework is told it: without PARTITION_AWARE, many are TASK_LOST."""
-    if state in _FINER and not capable(framework_info, "PARTITION_AWARE"):
+    """Return `state`, or TASK_LOST if it needs PARTITION_AWARE and the framework lacks that."""
+    if state in _PARTITION_AWARE_STATES and not capable(framework_info, "PARTITION_AWARE"):
         return "TASK_LOST"
     return state
 
@@ -64,10 +64,12 @@ def status(
     agent_id: str | None = None,
     executor_id: str | None = None,
     timestamp: float | None = None,
-    **more: Any,
+    **extra_fields: Any,
 ) -> Json:
-    """One TaskStatus; what is None is left out.  The master's own has no uuid: there is nothing to
-    acknowledge."""
+    """Build a TaskStatus, omitting the fields that are None.
+
+    A status that the master generates has no uuid, because it needs no acknowledgement.
+    """
     result: Json = {"task_id": {"value": task_id}, "state": state}
     if message is not None:
         result["message"] = message
@@ -80,7 +82,7 @@ def status(
         result["executor_id"] = {"value": executor_id}
     if timestamp is not None:
         result["timestamp"] = timestamp
-    result.update({name: value for name, value in more.items() if value is not None})
+    result.update({name: value for name, value in extra_fields.items() if value is not None})
     return result
 
 
@@ -94,7 +96,7 @@ class Task:
     state: str = "TASK_STAGING"
     statuses: list[Json] = field(default_factory=list)
     update_state: str = ""
-    """Of the newest update that the scheduler was sent."""
+    """The state in the latest update that was sent to the scheduler."""
     update_uuid: str = ""
 
     def __post_init__(self) -> None:
@@ -102,38 +104,38 @@ class Task:
         self.agent_id: str = self.info["agent_id"]["value"]
         executor = self.info.get("executor")
         self.executor_id: str = executor["executor_id"]["value"] if executor else ""
-        """ "" for a command task: Mesos brings its executor along."""
+        """The executor's ID.  It is empty for a command task, whose executor Mesos provides."""
         self.amount: Resources = resources.parse(self.info.get("resources", ()))
 
     @property
     def terminal(self) -> bool:
-        """Is it over?"""
+        """Return whether the task will never run again."""
         return self.state in TERMINAL_STATES
 
     def reported(self) -> Task:
-        """A copy for somebody else."""
+        """Return a copy of the task for the agent to report when it registers."""
         return Task(self.framework_id, self.info, self.role, self.state, list(self.statuses))
 
     def record(self, status: Like) -> None:
-        """Keep a status; one that repeats the state replaces the one before."""
+        """Store a status without its data.  It replaces the last one if the state is the same."""
         kept = {name: value for name, value in status.items() if name != "data"}
         if self.statuses and self.statuses[-1]["state"] == kept["state"]:
             self.statuses.pop()
         self.statuses.append(kept)
 
     def last_said(self) -> Json:
-        """What reconciliation tells, beside the state: its health, and where it runs."""
-        found: Json = {}
+        """Return the latest health and container status, which reconciliation reports."""
+        fields: Json = {}
         if self.statuses:
-            found["healthy"] = self.statuses[-1].get("healthy")
-        for one in reversed(self.statuses):
-            if "container_status" in one:
-                return {**found, "container_status": one["container_status"]}
-        return found
+            fields["healthy"] = self.statuses[-1].get("healthy")
+        for task_status in reversed(self.statuses):
+            if "container_status" in task_status:
+                return {**fields, "container_status": task_status["container_status"]}
+        return fields
 
     def for_state(self) -> Json:
-        """As in /state and /tasks."""
-        shown: Json = {
+        """Return the task in the format of /state and /tasks."""
+        result: Json = {
             "id": self.id,
             "name": self.info.get("name", ""),
             "framework_id": self.framework_id,
@@ -145,43 +147,43 @@ class Task:
             "statuses": [_status_for_state(status) for status in self.statuses],
         }
         if "labels" in self.info:
-            shown["labels"] = self.info["labels"].get("labels", [])
+            result["labels"] = self.info["labels"].get("labels", [])
         if "discovery" in self.info:
-            shown["discovery"] = self.info["discovery"]
-        return shown
+            result["discovery"] = self.info["discovery"]
+        return result
 
     def for_operator(self) -> Json:
-        """As in the v1 operator API."""
-        shown: Json = {
+        """Return the task in the format of the v1 operator API."""
+        result: Json = {
             "name": self.info.get("name", ""),
             "task_id": {"value": self.id},
             "framework_id": {"value": self.framework_id},
         }
         if self.executor_id:
-            shown["executor_id"] = {"value": self.executor_id}
-        shown["agent_id"] = {"value": self.agent_id}
-        shown["state"] = self.state
-        shown["resources"] = self.info.get("resources", [])
+            result["executor_id"] = {"value": self.executor_id}
+        result["agent_id"] = {"value": self.agent_id}
+        result["state"] = self.state
+        result["resources"] = self.info.get("resources", [])
         if self.statuses:
-            shown["statuses"] = self.statuses
+            result["statuses"] = self.statuses
         if self.update_state:
-            shown["status_update_state"] = self.update_state
-            shown["status_update_uuid"] = self.update_uuid
-        passed_on = ("labels", "discovery", "kill_policy", "health_check", "max_completion_time")
-        return shown | {name: self.info[name] for name in passed_on if name in self.info}
+            result["status_update_state"] = self.update_state
+            result["status_update_uuid"] = self.update_uuid
+        copied = ("labels", "discovery", "kill_policy", "health_check", "max_completion_time")
+        return result | {name: self.info[name] for name in copied if name in self.info}
 
 
 def _status_for_state(status: Like) -> Json:
-    shown: Json = {"state": status["state"], "timestamp": status.get("timestamp", 0.0)}
+    result: Json = {"state": status["state"], "timestamp": status.get("timestamp", 0.0)}
     if "labels" in status:
-        shown["labels"] = status["labels"].get("labels", [])
+        result["labels"] = status["labels"].get("labels", [])
     if "container_status" in status:
-        inside = dict(status["container_status"])
-        inside.pop("executor_pid", None)
-        shown["container_status"] = inside
+        container_status = dict(status["container_status"])
+        container_status.pop("executor_pid", None)
+        result["container_status"] = container_status
     if "healthy" in status:
-        shown["healthy"] = status["healthy"]
-    return shown
+        result["healthy"] = status["healthy"]
+    return result
 
 
 Phase = Literal["registering", "running", "terminating", "terminated"]
@@ -189,7 +191,7 @@ Phase = Literal["registering", "running", "terminating", "terminated"]
 
 @dataclass
 class Ending:
-    """What is said of the tasks of an executor when it ends now."""
+    """The status that the agent reports for a task that it ends, or whose executor exits."""
 
     state: str = "TASK_FAILED"
     reason: str = "REASON_EXECUTOR_TERMINATED"
@@ -202,34 +204,33 @@ class Executor:
 
     framework_info: Json
     info: Json
-    """ExecutorInfo."""
+    """The ExecutorInfo."""
     role: str
     first: Task
-    """The task that brought it."""
+    """The task that caused the executor's launch."""
     container_id: str = ""
     sandbox: str = ""
     phase: Phase = "registering"
     process: Any = None
-    """Its machine's; None while what it needs is fetched."""
+    """The machine's handle for the process.  It is None until the fetch has finished."""
     stream: Stream | None = None
-    """To it; None while it is not subscribed."""
+    """The event stream to the executor.  It is None while the executor is not subscribed."""
     queued: dict[str, Task] = field(default_factory=dict)
     launched: dict[str, Task] = field(default_factory=dict)
     completed: list[Task] = field(default_factory=list)
     seen: dict[str, None] = field(default_factory=dict)
-    """The uuids of the updates taken."""
+    """The uuids of the status updates that the agent has accepted."""
     ending: Ending = field(default_factory=Ending)
     silent: bool = False
-    """Its framework is gone: nobody is told anything of it."""
+    """Whether the agent no longer reports its tasks, for example after a framework's removal."""
 
     @property
     def framework_id(self) -> str:
-        """Whose it is."""
         return str(self.framework_info["id"]["value"])
 
     @property
     def executor_id(self) -> str:
-        """Its id; that of the task for a command task."""
+        """Return the executor's ID, which is the task's ID for a command task."""
         return str(self.info["executor_id"]["value"])
 
     @property
@@ -238,7 +239,7 @@ class Executor:
 
     @property
     def command(self) -> bool:
-        """Whether Mesos brought it along for a command task."""
+        """Return whether Mesos provided this executor for a command task."""
         return not self.first.executor_id
 
     @property
@@ -247,87 +248,92 @@ class Executor:
 
     @property
     def idle(self) -> bool:
-        """Is there no task left that is not over?"""
+        """Return whether no task is queued and all launched tasks are terminal."""
         return not self.queued and all(task.terminal for task in self.launched.values())
 
     def grace_seconds(self, default: float) -> float:
-        """How long it may take to obey SHUTDOWN."""
+        """Return how long the executor may take to exit after SHUTDOWN."""
         period = self.info.get("shutdown_grace_period")
         return period["nanoseconds"] / 1e9 if period else default
 
     def amount(self) -> Resources:
-        """Its own resources and those of its tasks that are not over."""
+        """Return the resources of the executor and of its non-terminal tasks."""
         own = resources.parse(self.info.get("resources", ()))
-        living = [task.amount for task in self.launched.values() if not task.terminal]
-        return resources.total([own, *living, *(task.amount for task in self.queued.values())])
+        active = [task.amount for task in self.launched.values() if not task.terminal]
+        return resources.total([own, *active, *(task.amount for task in self.queued.values())])
 
 
 @dataclass(eq=False)
 class AgentDisk:
-    """What an agent's daemon writes down."""
+    """The state that an agent checkpoints, and recovers after a restart."""
 
     info: Json
-    """AgentInfo, without its id."""
+    """The AgentInfo, without its ID."""
     total: Resources
-    """All that there is, with what is reserved of it."""
+    """All of the agent's resources, including the reserved ones."""
     agent_id: str = ""
     lives: int = 0
     executors: dict[Key, Executor] = field(default_factory=dict)
     updates: dict[Key, UpdateStream] = field(default_factory=dict)
     ended: list[Executor] = field(default_factory=list)
-    """Whose sandboxes were not collected yet."""
+    """The terminated executors whose sandboxes have not been garbage collected yet."""
     address: str = ""
     """The machine's address, if that is not its hostname."""
 
     @property
     def pid(self) -> str:
-        """As libprocess names the daemon."""
+        """Return the agent's libprocess PID."""
         return f"slave(1)@{self.address or self.info['hostname']}:{self.info['port']}"
 
     def agent_info(self) -> Json:
-        """With the id that a master gave."""
+        """Return the AgentInfo, with the agent's ID if a master has assigned one."""
         return {**self.info, "id": {"value": self.agent_id}} if self.agent_id else self.info
 
     def frameworks(self) -> dict[str, Json]:
-        """Those that have executors here."""
-        return {one.framework_id: one.framework_info for one in self.executors.values()}
+        """Return the FrameworkInfo of each framework that has executors here, by ID."""
+        return {
+            executor.framework_id: executor.framework_info for executor in self.executors.values()
+        }
 
 
 class Machine(Protocol):
-    """What an agent's daemon can do."""
+    """The I/O that an agent performs on its machine."""
 
     def connect(self) -> Stream | None:
-        """A connection to the leading master; None if nobody answers."""
+        """Connect to the leading master.  Return None if it is unreachable."""
         ...
 
     def new_uuid(self) -> str:
-        """For a status update."""
+        """Return a new uuid for a status update."""
         ...
 
     def prepare(self, executor: Executor) -> str:
-        """Give it a container id and a sandbox.  Says why it can have none."""
+        """Give the executor a container ID and a sandbox.  Return an error message, or ""."""
         ...
 
     def fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
-        """Fetch what it needs, and tell whether all came."""
+        """Fetch the executor's URIs, then call `done` with whether all succeeded."""
         ...
 
     def start(self, executor: Executor) -> bool:
-        """Start its process, whose end `Executors.exited` is told; False if there can be none."""
+        """Start the executor's process, and return whether that succeeded.
+
+        The machine reports the exit of the process to `Executors.on_exit`.
+        """
         ...
 
     def runs(self, executor: Executor) -> bool:
-        """Whether its process does."""
+        """Return whether the executor's process is running."""
         ...
 
     def kill(self, executor: Executor) -> None:
-        """SIGKILL of everything in its container."""
+        """Send SIGKILL to every process in the executor's container."""
         ...
 
     def mount(self, executor: Executor, task: Task) -> None:
-        """Have it find the volumes of a further task."""
+        """Make the volumes of an additional task available in the executor's sandbox."""
         ...
 
     def delete_volume(self, kind: str) -> None:
-        """Delete what is on a volume that was destroyed."""
+        """Delete the contents of a destroyed volume."""
         ...

@@ -1,4 +1,4 @@
-"""Which frameworks, tasks and offers a master refuses, and in which words.  Pure."""
+"""Pure validation of frameworks, tasks and offers, with Mesos' own error messages."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from etcdmesos.local_mesos.model.tasks import capable
 from etcdmesos.mesos.roles import role_error
 from etcdmesos.mesos.tasks import id_error
 
-_TERMS = ("executor_id", "data", "resources", "command", "framework_id", "name", "source")
+_FIELD_ORDER = ("executor_id", "data", "resources", "command", "framework_id", "name", "source")
 # Fields whose text is the name of an enum value and stands without quotes.
 _ENUMS = frozenset({"type", "visibility"})
 # Mesos counts nanoseconds in 64 bits.
@@ -21,16 +21,16 @@ _SECONDS_MAX = 2**63 / 1e9
 
 
 def framework_error(info: Json, suppressed: Iterable[str]) -> str | None:
-    """Why a FrameworkInfo can't subscribe, or None."""
+    """Return why a framework cannot subscribe with this FrameworkInfo, or None."""
     multi_role = capable(info, "MULTI_ROLE")
     if multi_role and "role" in info:
         return "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable"
     if not multi_role and info.get("roles"):
         return "'FrameworkInfo.roles' must not be set when the framework is not MULTI_ROLE capable"
     roles = list(info.get("roles", [])) if multi_role else [info.get("role", "*")]
-    twice = sorted({role for role in roles if roles.count(role) > 1})
-    if twice:
-        return f"'FrameworkInfo.roles' contains duplicate items: {{ {', '.join(twice)} }}"
+    duplicates = sorted({role for role in roles if roles.count(role) > 1})
+    if duplicates:
+        return f"'FrameworkInfo.roles' contains duplicate items: {{ {', '.join(duplicates)} }}"
     for error in filter(None, map(role_error, roles)):
         if multi_role:
             return f"'FrameworkInfo.roles' contains invalid role: {error}"
@@ -57,16 +57,15 @@ def task_error(
     left: Resources,
     role: str,
 ) -> str | None:
-    """Why a task can't be launched out of `left`, or None.  `task` is normalized; `known` says
-    whether there is one of that id already."""
+    """Return why the normalized `task` cannot be launched on the `available` resources, or None."""
     task_id = task["task_id"]["value"]
-    if wrong := id_error(task_id):
-        return wrong
+    if invalid_id := id_error(task_id):
+        return invalid_id
     if known:
         return f"Task has duplicate ID: {task_id}"
-    named = task["agent_id"]["value"]
-    if named != agent_id:
-        return f"Task uses invalid agent {named} while agent {agent_id} is expected"
+    task_agent_id = task["agent_id"]["value"]
+    if task_agent_id != agent_id:
+        return f"Task uses invalid agent {task_agent_id} while agent {agent_id} is expected"
     period = task.get("kill_policy", {}).get("grace_period", {}).get("nanoseconds", 0)
     if period < 0:
         return "Task's 'kill_policy.grace_period' must be non-negative"
@@ -82,55 +81,57 @@ def task_error(
 
 
 def _resources_error(
-    task: Json, existing_executor: Like | None, left: Resources, role: str
+    task: Json, existing_executor: Like | None, available: Resources, role: str
 ) -> str | None:
     if not task.get("resources"):
         return "Task uses no resources"
-    for whose, items in (
+    for owner, items in (
         ("task", task["resources"]),
         ("executor", task.get("executor", {}).get("resources", [])),
     ):
         roles = sorted({item["allocation_info"].get("role", role) for item in items})
         if len(roles) > 1:
-            named = " and ".join(f"'{one}'" for one in roles)
+            role_names = " and ".join(f"'{name}'" for name in roles)
             return (
-                f"Invalid {whose} resources: The resources have multiple allocation roles "
-                f"({named}) but only one allocation role is allowed"
+                f"Invalid {owner} resources: The resources have multiple allocation roles "
+                f"({role_names}) but only one allocation role is allowed"
             )
     try:
-        amount = resources.parse(task.get("resources", []))
-        own = resources.parse(task.get("executor", {}).get("resources", []))
+        task_resources = resources.parse(task.get("resources", []))
+        executor_resources = resources.parse(task.get("executor", {}).get("resources", []))
     except ValueError as error:
         return f"Task uses invalid resources: {error}"
-    wanted = amount if existing_executor is not None else amount + own
-    if not left.contains(wanted):
+    required = (
+        task_resources if existing_executor is not None else task_resources + executor_resources
+    )
+    if not available.contains(required):
         return (
-            f"Total resources {resources.describe(wanted, role)} required by task and its "
-            f"executor is more than available {resources.describe(left, role)}"
+            f"Total resources {resources.describe(required, role)} required by task and its "
+            f"executor is more than available {resources.describe(available, role)}"
         )
     return None
 
 
 def executor_error(info: Json, framework_id: str, existing: Like | None) -> str | None:
-    """Why an ExecutorInfo is refused, or None."""
-    if wrong := id_error(info["executor_id"]["value"]):
-        return wrong
+    """Return why the ExecutorInfo is invalid or conflicts with the `existing` one, or None."""
+    if invalid_id := id_error(info["executor_id"]["value"]):
+        return invalid_id
     kind = info.get("type", "CUSTOM")
     if kind == "DEFAULT" and "command" in info:
         return "'ExecutorInfo.command' must not be set for 'DEFAULT' executor"
     if kind == "CUSTOM" and "command" not in info:
         return "'ExecutorInfo.command' must be set for 'CUSTOM' executor"
-    named = info.get("framework_id", {}).get("value", framework_id)
-    if named != framework_id:
+    owner = info.get("framework_id", {}).get("value", framework_id)
+    if owner != framework_id:
         return (
-            f"ExecutorInfo has an invalid FrameworkID (Actual: {named} vs Expected: {framework_id})"
+            f"ExecutorInfo has an invalid FrameworkID (Actual: {owner} vs Expected: {framework_id})"
         )
     period = info.get("shutdown_grace_period", {}).get("nanoseconds", 0)
     if period < 0:
         return "ExecutorInfo's 'shutdown_grace_period' must be non-negative"
-    if unset := _variable_error(info.get("command", {})):
-        return f"Executor's `CommandInfo` is invalid: {unset}"
-    if existing is not None and _essence(existing) != _essence(info):
+    if variable_error := _variable_error(info.get("command", {})):
+        return f"Executor's `CommandInfo` is invalid: {variable_error}"
+    if existing is not None and _compared_fields(existing) != _compared_fields(info):
         line = "-" * 60
         return (
             "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID.\n"
@@ -140,8 +141,8 @@ def executor_error(info: Json, framework_id: str, existing: Like | None) -> str 
     return None
 
 
-def _essence(info: Like) -> Json:
-    """What Mesos compares of executors with the same id."""
+def _compared_fields(info: Like) -> Json:
+    """Return the ExecutorInfo fields that must match between executors with the same ID."""
     return {name: value for name, value in info.items() if name != "shutdown_grace_period"}
 
 
@@ -157,7 +158,7 @@ def _variable_error(command: Json) -> str | None:
 
 
 def normalized_task(task: Json, framework_id: str, role: str) -> Json:
-    """A TaskInfo as the master passes it on: allocation, framework id and type filled in."""
+    """Return the TaskInfo with the allocation role and the executor's framework ID filled in."""
     result = dict(task)
     result["resources"] = resources.allocated_to(task.get("resources", []), role)
     if "executor" in task:
@@ -170,10 +171,13 @@ def normalized_task(task: Json, framework_id: str, role: str) -> Json:
 
 
 def offers_error(offer_ids: list[str], offers: dict[str, str]) -> str | None:
-    """Why a list of offers can't be accepted; `offers` maps those of the framework to agents."""
+    """Return why these offers cannot be accepted together, or None.
+
+    `offers` maps the ID of each of the framework's outstanding offers to its agent's ID.
+    """
     seen: set[str] = set()
     agent: str | None = None
-    first = ""
+    previous_id = ""
     for offer_id in offer_ids:
         if offer_id not in offers:
             return f"Offer {offer_id} is no longer valid"
@@ -184,15 +188,15 @@ def offers_error(offer_ids: list[str], offers: dict[str, str]) -> str | None:
             return (
                 "Aggregated offers must belong to one single agent. "
                 f"Offer {offer_id} uses agent {offers[offer_id]} and "
-                f"offer {first} uses agent {agent}"
+                f"offer {previous_id} uses agent {agent}"
             )
-        agent, first = offers[offer_id], offer_id
+        agent, previous_id = offers[offer_id], offer_id
     return None
 
 
 def protobuf_text(value: Like, indent: str = "") -> str:
-    """A message in protobuf's text form, as it stands in Mesos' error messages."""
-    names = sorted(value, key=lambda name: _TERMS.index(name) if name in _TERMS else 9)
+    """Return a message in protobuf's text format, which Mesos uses in error messages."""
+    names = sorted(value, key=lambda name: _FIELD_ORDER.index(name) if name in _FIELD_ORDER else 9)
     lines = []
     for name in names:
         items = value[name] if isinstance(value[name], list) else [value[name]]

@@ -1,10 +1,10 @@
-"""A simulated Mesos: one leading master at a time, agents on hosts, under the virtual clock.
+"""A simulated Mesos on the virtual clock: one leading master at a time, and agents on hosts.
 
-The rules are those of `etcdmesos.local_mesos.model`; here are the network, the machines, and the
-ports of schedulers and executors.  Messages are lost only as connections break or processes die,
-and calls end like calls over TCP (`network`).
+`etcdmesos.local_mesos.model` defines the behaviour.  This package adds the network, the machines,
+and the ports of schedulers and executors.  Messages are lost only when connections break or
+processes die, and calls have the same outcomes as over TCP (see `network`).
 
-Left out: several live masters, and resources that run out for real.
+Several live masters and real resource exhaustion are not simulated.
 
-Begin with `world.SimulatedMesos`.
+Start reading at `world.SimulatedMesos`.
 """

@@ -36,19 +36,19 @@ __all__ = [
 
 
 class ExecutorProcess(Protocol):
-    """What runs in a container: the executor and all it started."""
+    """The processes in a container: the executor and its children."""
 
     @property
     def running(self) -> bool: ...
 
     def kill(self) -> None:
-        """SIGKILL of everything in the container; it tells `Container.ended`."""
+        """Kill every process in the container, and call `Container.ended`."""
         ...
 
 
 @frozen(kw_only=True, eq=False)
 class Container:
-    """What an executor's process is told and tells: its environment and its end."""
+    """The environment of an executor's process, and the callback that reports its exit."""
 
     id: str
     channels: Channels = field(repr=False)
@@ -60,27 +60,27 @@ class Container:
     volume: str = ""
     """The folder of its persistent volume; "" without one."""
     environment: tuple[tuple[str, str], ...]
-    """What the scheduler set, and no more."""
+    """The environment variables that the scheduler set, without those of Mesos."""
     grace_seconds: float
     recovery_timeout: float
     backoff_max: float
     ended: Callable[[int], None] = field(repr=False)
-    """Tell the wait status: `status << 8`, or the number of the signal."""
+    """The callback that takes the wait status: `status << 8`, or the number of the signal."""
 
 
 ExecutorFactory = Callable[[Container], ExecutorProcess]
-"""Starts what runs in a container."""
+"""A function that starts the executor's process in a container."""
 
 
 AGENT_PORT = 5051
 WORK_DIR = "/var/lib/mesos"
-_REAPED_AFTER = 0.05
+_REAP_DELAY_SECONDS = 0.05
 """Seconds until an agent notices that a container has ended."""
 
 
 @frozen
 class ExecutorCall:
-    """A call of the v1 API; the answer to SUBSCRIBE goes down `stream`."""
+    """A call of the v1 executor API.  For SUBSCRIBE, the events are sent on `stream`."""
 
     body: Json
     stream: End | None = None
@@ -88,7 +88,7 @@ class ExecutorCall:
 
 
 def delete_below(host: Host, folder: str) -> None:
-    """Delete what lies below a folder of a host."""
+    """Delete all files under a folder on the host."""
     for path in host.disk.paths:
         if path.startswith(f"{folder}/"):
             host.disk.delete(path)
@@ -96,7 +96,7 @@ def delete_below(host: Host, folder: str) -> None:
 
 @dataclass(eq=False, kw_only=True)
 class AgentDisk(tasks.AgentDisk):
-    """With the machine that it is in."""
+    """An agent's checkpointed state, together with its simulated machine."""
 
     host: Host
     spec: AgentSpec
@@ -105,14 +105,14 @@ class AgentDisk(tasks.AgentDisk):
     launches_to_fail: int = 0
     """How many of the next containers will not start."""
     daemon: Agent | None = None
-    """The life that runs, if any."""
+    """The running agent process, if any."""
     exit_unheard: bool = False
-    """Whether a master may count an executor that has ended, and offer nobody what it had."""
+    """Whether the master may have missed an executor's exit, and still withhold its resources."""
     delete: Callable[[Host, str], object] = delete_below
-    """How a folder is deleted, with all that is in it."""
+    """The function that deletes a folder with its contents."""
 
     def forget(self) -> None:
-        """Lose what the daemon wrote down; the sandboxes stay."""
+        """Discard the agent's ID, executors and updates.  The sandboxes stay."""
         self.agent_id = ""
         self.ended += self.executors.values()
         self.executors.clear()
@@ -120,7 +120,7 @@ class AgentDisk(tasks.AgentDisk):
 
 
 class Agent(agent.Agent):
-    """One life of one agent daemon."""
+    """One run of a simulated agent process."""
 
     def __init__(
         self,
@@ -148,7 +148,7 @@ class Agent(agent.Agent):
         self.begin()
 
     def kill(self) -> None:
-        """SIGKILL."""
+        """Act on SIGKILL: stop listening and exit, but leave the containers running."""
         if self.running:
             self._disk.host.processes.remove(self)
             self._disk.daemon = None
@@ -156,7 +156,7 @@ class Agent(agent.Agent):
             super().kill()
 
     def tell(self, message: object) -> None:
-        """What no master hears counts at none."""
+        """Send a message to the master.  If there is none, note a lost ExitedExecutor."""
         self._disk.exit_unheard |= self.master is None and isinstance(message, ExitedExecutor)
         super().tell(message)
 
@@ -180,10 +180,10 @@ class Agent(agent.Agent):
         return tuple(sorted(names))
 
     def receive(self, request: ExecutorCall, exchange: Exchange) -> None:
-        """An executor's call over HTTP."""
-        self.do(self._answer, request, exchange)
+        """Handle an executor's HTTP call, or defer it while the process is paused."""
+        self.do(self._handle_request, request, exchange)
 
-    def _answer(self, request: ExecutorCall, exchange: Exchange) -> None:
+    def _handle_request(self, request: ExecutorCall, exchange: Exchange) -> None:
         try:
             validate_executor_call(request.body)
             executor = self.calls.caller(request.body)
@@ -199,7 +199,7 @@ class Agent(agent.Agent):
 
 
 class _Machine:
-    """What the rules ask of a machine."""
+    """The simulated implementation of the model's `Machine`."""
 
     def __init__(
         self,
@@ -218,19 +218,25 @@ class _Machine:
         self._factory = factory
 
     def connect(self) -> Wire | None:
-        network, name = self._channels.network, self._disk.host.name
+        """Connect to the leading master.  Return None if it is down or unreachable."""
+        network = self._channels.network
+        host = self._disk.host.name
         master = network.listener(*MASTER)
-        if not isinstance(master, Master) or not network.connected(name, MASTER[0]):
+        if not isinstance(master, Master) or not network.connected(host, MASTER[0]):
             return None
-        channel, daemon = self._channels.open(name, MASTER[0]), self._daemon
-        there = Wire(channel.server, partial(daemon.do, daemon.hear))
-        return Wire(channel.client, partial(master.do, master.from_agent, channel.server, there))
+        channel = self._channels.open(host, MASTER[0])
+        daemon = self._daemon
+        master_end = Wire(channel.server, partial(daemon.do, daemon.hear))
+        return Wire(
+            channel.client, partial(master.do, master.from_agent, channel.server, master_end)
+        )
 
     def new_uuid(self) -> str:
         self._disk.updates_made += 1
         return f"{self._disk.host.name}-{self._disk.updates_made}"
 
     def prepare(self, executor: Executor) -> str:
+        """Give the executor a container ID and a sandbox.  Return "", which means no error."""
         disk = self._disk
         disk.containers += 1
         executor.container_id = f"container-{disk.host.name}-{disk.containers}"
@@ -242,16 +248,19 @@ class _Machine:
 
     def fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
         seconds = self._random.uniform(*self._options.fetch_seconds)
-        self._daemon.after(seconds, self._fetched, executor, done)
+        self._daemon.after(seconds, self._finish_fetch, executor, done)
 
-    def _fetched(self, executor: Executor, done: Callable[[bool], None]) -> None:
+    def _finish_fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
         fails = executor.phase == "registering" and self._disk.launches_to_fail > 0
         self._disk.launches_to_fail -= fails
         done(not fails)
 
     def start(self, executor: Executor) -> bool:
-        disk, options = self._disk, self._options
-        volumes = [folder for kind in executor.first.amount.scalars if (folder := _folder(kind))]
+        disk = self._disk
+        options = self._options
+        volumes = [
+            folder for kind in executor.first.amount.scalars if (folder := _volume_folder(kind))
+        ]
         variables = executor.info["command"]["environment"]["variables"]
         executor.process = self._factory(
             Container(
@@ -263,21 +272,21 @@ class _Machine:
                 agent_id=disk.agent_id,
                 sandbox=executor.sandbox,
                 volume=volumes[0] if volumes else "",
-                environment=tuple((one["name"], one["value"]) for one in variables),
+                environment=tuple((variable["name"], variable["value"]) for variable in variables),
                 grace_seconds=executor.grace_seconds(options.shutdown_grace),
                 recovery_timeout=options.recovery_timeout,
                 backoff_max=options.reregistration_timeout,
-                ended=partial(self._ended, executor),
+                ended=partial(self._on_container_exit, executor),
             )
         )
         return True
 
-    def _ended(self, executor: Executor, wait_status: int) -> None:
-        """A container is empty; a daemon that runs soon notices, a later one looks for itself."""
+    def _on_container_exit(self, executor: Executor, wait_status: int) -> None:
+        """Report the exit to the agent after a delay.  If it is down, its recovery finds out."""
         daemon = self._disk.daemon
         if daemon is not None:
             exited = daemon.executors.exited
-            daemon.do(daemon.after, _REAPED_AFTER, exited, executor, wait_status)
+            daemon.do(daemon.after, _REAP_DELAY_SECONDS, exited, executor, wait_status)
 
     def runs(self, executor: Executor) -> bool:
         return executor.process is not None and executor.process.running
@@ -287,14 +296,14 @@ class _Machine:
             executor.process.kill()
 
     def mount(self, executor: Executor, task: Task) -> None:
-        """There is one volume at most, and it comes with the first task."""
+        """Do nothing: an executor has at most one volume, which comes with its first task."""
 
     def delete_volume(self, kind: str) -> None:
-        self._disk.delete(self._disk.host, _folder(kind))
+        self._disk.delete(self._disk.host, _volume_folder(kind))
 
 
-def _folder(kind: str) -> str:
-    """Where on its agent a volume is; "" if it is none."""
+def _volume_folder(kind: str) -> str:
+    """Return a persistent volume's folder on its agent, or "" for any other resource."""
     if not volume_of(kind):
         return ""
     assert isinstance(kind, Tagged)

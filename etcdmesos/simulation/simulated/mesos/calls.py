@@ -1,6 +1,6 @@
-"""Schedulers' commands as calls of the v1 API, and its events as theirs: as the adapter has them.
+"""Translation between the scheduler's commands and events and the v1 API, as in the real adapter.
 
-Operations have no ids: how they went is in the status of the task that follows.
+Operations have no IDs.  Their outcome shows in the status of the task that is launched after them.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ AT_ONCE = {"refuse_seconds": 0.0}
 
 
 def call_of(command: Command, framework_id: str) -> Json:
-    """The call that a command of that framework stands for."""
+    """Return the v1 API call for a scheduler's command."""
     match command:
         case Launch(offer_ids=offer_ids, tasks=tasks):
-            first = [
+            preparations = [
                 operation
                 for task in tasks
                 for operation in (
@@ -58,14 +58,14 @@ def call_of(command: Command, framework_id: str) -> Json:
             ]
             infos = [task_info(task, framework_id) for task in tasks]
             launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
-            filters = AT_ONCE if first else {}
-            return _accept(offer_ids, [*first, launch], filters)
+            filters = AT_ONCE if preparations else {}
+            return _accept(offer_ids, [*preparations, launch], filters)
         case DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
-            asked = [
+            operations = [
                 *_operation("DESTROY", "volumes", volumes),
                 *_operation("UNRESERVE", "resources", reserved),
             ]
-            return _accept(offer_ids, asked, AT_ONCE)
+            return _accept(offer_ids, operations, AT_ONCE)
         case Decline(offer_ids=offer_ids, refuse_seconds=seconds):
             filters = {"refuse_seconds": seconds}
             return _call("DECLINE", {"offer_ids": _ids(offer_ids), "filters": filters})
@@ -74,7 +74,7 @@ def call_of(command: Command, framework_id: str) -> Json:
                 "ACKNOWLEDGE", {**_task(status.task_id, status.agent_id), "uuid": status.uuid}
             )
         case Reconcile(tasks=tasks):
-            return _call("RECONCILE", {"tasks": [_task(*named) for named in tasks]})
+            return _call("RECONCILE", {"tasks": [_task(*ids) for ids in tasks]})
         case Kill(task_id=task_id, agent_id=agent_id, grace_seconds=seconds):
             policy = {"grace_period": {"nanoseconds": int(seconds * 1e9)}}
             return _call("KILL", {**_task(task_id, agent_id), "kill_policy": policy})
@@ -84,11 +84,11 @@ def call_of(command: Command, framework_id: str) -> Json:
             text = base64.b64encode(data).decode("ascii")
             return _call("MESSAGE", {**_executor(executor_id, agent_id), "data": text})
         case AcceptInverseOffers() | Suppress() | Revive() | Teardown():
-            return {"type": _NAMES[type(command)]}
+            return {"type": _BODILESS_CALL_TYPES[type(command)]}
     raise AssertionError(command)
 
 
-_NAMES: dict[type[Command], str] = {
+_BODILESS_CALL_TYPES: dict[type[Command], str] = {
     AcceptInverseOffers: "ACCEPT_INVERSE_OFFERS",
     Suppress: "SUPPRESS",
     Revive: "REVIVE",
@@ -106,11 +106,11 @@ def _accept(offer_ids: Iterable[str], operations: Sequence[Json], filters: Json)
     )
 
 
-def _operation(kind: str, what: str, resources: Sequence[Resource]) -> list[Json]:
-    """One operation on all `resources`; none if there are none."""
+def _operation(kind: str, field_name: str, resources: Sequence[Resource]) -> list[Json]:
+    """Return a list with one operation on all `resources`, or an empty list if there are none."""
     if not resources:
         return []
-    return [{"type": kind, kind.lower(): {what: [one.to_json() for one in resources]}}]
+    return [{"type": kind, kind.lower(): {field_name: [item.to_json() for item in resources]}}]
 
 
 def _ids(values: Iterable[str]) -> list[Json]:
@@ -126,7 +126,7 @@ def _executor(executor_id: str, agent_id: str) -> Json:
 
 
 def event_of(event: Like) -> Event | None:
-    """What the scheduler is told; None for what it is not."""
+    """Return the scheduler's event for a v1 API event, or None if the adapter ignores it."""
     kind = event["type"]
     body = event.get(kind.lower(), {})
     match kind:

@@ -1,7 +1,7 @@
-"""An executor's port to its agent, as `adapters.mesos.executor` is in reality.
+"""The simulated counterpart of `adapters.mesos.executor`: an executor's port to its agent.
 
-Subscribe and SendUpdate with the real adapter's outcomes and time-outs; nothing is resent or
-subscribed again unasked.
+Commands have the real adapter's outcomes and timeouts.  The port never resends an update or
+resubscribes by itself.
 """
 
 from __future__ import annotations
@@ -44,98 +44,103 @@ class ExecutorPort:
         self._container = container
         self._post = post
         self._subscription: _Subscription | None = None
-        self._jobs: deque[SendUpdate] = deque()
+        self._queued_updates: deque[SendUpdate] = deque()
         self._busy = False
         self._closed = False
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`."""
+        """Start `command`.  Its outcome is posted as an event."""
         if isinstance(command, Subscribe):
             if self._subscription is not None:
                 self._subscription.end("closed")
             self._subscription = _Subscription(self._container, self._post)
             self._subscription.start(command)
         elif isinstance(command, SendUpdate):
-            self._jobs.append(command)
-            self._next()
+            self._queued_updates.append(command)
+            self._send_next_update()
         elif isinstance(command, SendMessage):
-            self._message(command)
+            self._submit_message(command)
 
-    def _message(self, command: SendMessage) -> None:
+    def _submit_message(self, command: SendMessage) -> None:
         if self._subscription is None or not self._subscription.up:
             self._post(CommandFailed(command=command, reason="not subscribed"))
             return
 
-        def sent(answer: Any) -> None:
+        def on_response(response: Any) -> None:
             if self._closed:
                 return
-            if answer is None:
+            if response is None:
                 self._post(CommandDone(command=command))
             else:
                 self._post(CommandUnknown(command=command, reason="no word of it"))
 
-        self._send_message(command.data, sent)
+        self._send_message(command.data, on_response)
 
     def send_message(self, data: bytes) -> None:
-        """MESSAGE to the scheduler, as the real API has it; lost if that is how things are."""
+        """Send a framework message to the scheduler, and ignore whether it arrives."""
         self._send_message(data, lambda _: None)
 
     def _send_message(self, data: bytes, done: Any) -> None:
         message = {"data": base64.b64encode(data).decode("ascii")}
-        _call(self._container, ExecutorCall(_body(self._container, "MESSAGE", message)), done)
+        _call_agent(
+            self._container, ExecutorCall(_call_body(self._container, "MESSAGE", message)), done
+        )
 
     def close(self) -> None:
-        """The process ends."""
+        """Drop the queued updates and end the subscription, because the process exits."""
         self._closed = True
-        self._jobs.clear()
+        self._queued_updates.clear()
         if self._subscription is not None:
             self._subscription.end("closed")
 
-    def _next(self) -> None:
-        while self._jobs and not self._busy:
-            command = self._jobs.popleft()
+    def _send_next_update(self) -> None:
+        while self._queued_updates and not self._busy:
+            command = self._queued_updates.popleft()
             if self._subscription is None or not self._subscription.up:
                 self._post(CommandFailed(command=command, reason="not subscribed"))
                 continue
             self._busy = True
-            update = {"status": _status(self._container, command.update)}
-            call = ExecutorCall(_body(self._container, "UPDATE", update))
-            _call(
-                self._container, call, lambda answer, command=command: self._sent(command, answer)
+            update = {"status": _task_status(self._container, command.update)}
+            call = ExecutorCall(_call_body(self._container, "UPDATE", update))
+            _call_agent(
+                self._container,
+                call,
+                lambda response, command=command: self._on_update_response(command, response),
             )
 
-    def _sent(self, command: SendUpdate, answer: Any) -> None:
+    def _on_update_response(self, command: SendUpdate, response: Any) -> None:
+        """Post the outcome of an UPDATE call, and send the next.  None means success."""
         if self._closed:
             return
         self._busy = False
-        if answer is None:
+        if response is None:
             self._post(CommandDone(command=command))
-        elif isinstance(answer, Refused):
-            reason = f"the agent answered {answer.status}: {answer.text}"
-            if answer.status == 400:
+        elif isinstance(response, Refused):
+            reason = f"the agent answered {response.status}: {response.text}"
+            if response.status == 400:
                 self._post(UpdateRefused(uuid=command.update.uuid, reason=reason))
             else:
                 self._post(CommandFailed(command=command, reason=reason))
-        elif answer in (CallFailure.REFUSED, CallFailure.NO_CONNECTION):
-            self._post(CommandFailed(command=command, reason=answer.value))
+        elif response in (CallFailure.REFUSED, CallFailure.NO_CONNECTION):
+            self._post(CommandFailed(command=command, reason=response.value))
         else:
-            self._post(CommandUnknown(command=command, reason=answer.value))
-        self._next()
+            self._post(CommandUnknown(command=command, reason=response.value))
+        self._send_next_update()
 
 
-def _call(container: Container, call: ExecutorCall, done: Any) -> None:
+def _call_agent(container: Container, call: ExecutorCall, done: Any) -> None:
     host = container.host.name
     container.channels.network.call(host, (host, AGENT_PORT), call, WITHIN, done)
 
 
-def _body(container: Container, kind: str, body: Json) -> Json:
+def _call_body(container: Container, kind: str, body: Json) -> Json:
     framework_id, executor_id = {"value": container.framework_id}, {"value": container.executor_id}
     ids = {"framework_id": framework_id, "executor_id": executor_id}
     return {**ids, "type": kind, kind.lower(): body}
 
 
-def _status(container: Container, update: Update) -> Json:
-    """The v1 API's TaskStatus of an update."""
+def _task_status(container: Container, update: Update) -> Json:
+    """Return an update as the v1 API's TaskStatus."""
     status: Json = {
         "task_id": {"value": update.task_id},
         "executor_id": {"value": container.executor_id},
@@ -150,7 +155,7 @@ def _status(container: Container, update: Update) -> Json:
 
 
 class _Subscription:
-    """One SUBSCRIBE and, if the agent takes it, the stream of events until it ends."""
+    """One SUBSCRIBE call and, if the agent accepts it, the stream of events until it ends."""
 
     def __init__(self, container: Container, post: Post[Event]) -> None:
         host = container.host.name
@@ -162,23 +167,24 @@ class _Subscription:
         self.up = False
 
     def start(self, command: Subscribe) -> None:
-        updates = [{"status": _status(self._container, one)} for one in command.updates]
-        tasks = [{"task_id": {"value": name}} for name in command.tasks]
-        named = {"unacknowledged_updates": updates, "unacknowledged_tasks": tasks}
-        body = _body(self._container, "SUBSCRIBE", named)
-        call = ExecutorCall(body, self._channel.server, self._take)
-        _call(self._container, call, self._answered)
+        updates = [{"status": _task_status(self._container, update)} for update in command.updates]
+        tasks = [{"task_id": {"value": task_id}} for task_id in command.tasks]
+        unacknowledged = {"unacknowledged_updates": updates, "unacknowledged_tasks": tasks}
+        body = _call_body(self._container, "SUBSCRIBE", unacknowledged)
+        call = ExecutorCall(body, self._channel.server, self._on_event)
+        _call_agent(self._container, call, self._on_response)
 
-    def _answered(self, answer: Any) -> None:
-        if isinstance(answer, Refused):
+    def _on_response(self, response: Any) -> None:
+        if isinstance(response, Refused):
             self.end(
-                f"the agent answered {answer.status}: {answer.text}", rejected=answer.status == 400
+                f"the agent answered {response.status}: {response.text}",
+                rejected=response.status == 400,
             )
-        elif isinstance(answer, CallFailure):
-            self.end(answer.value)
+        elif isinstance(response, CallFailure):
+            self.end(response.value)
 
     def end(self, reason: str, *, rejected: bool = False) -> None:
-        """It is over; said once."""
+        """Close the subscription and post Disconnected, unless it has already ended."""
         if self._ended:
             return
         self._ended = True
@@ -186,8 +192,8 @@ class _Subscription:
         self._channel.client.close()
         self._post(Disconnected(reason=reason, rejected=rejected))
 
-    def _take(self, event: Json) -> None:
-        """An event of the agent."""
+    def _on_event(self, event: Json) -> None:
+        """Translate an event from the agent into the executor's event, and post it."""
         kind = event["type"]
         body = event.get(kind.lower(), {})
         match kind:
@@ -196,7 +202,8 @@ class _Subscription:
                 self._post(Subscribed())
             case "LAUNCH":
                 task = body["task"]
-                task_id, data = task["task_id"]["value"], base64.b64decode(task["data"])
+                task_id = task["task_id"]["value"]
+                data = base64.b64decode(task["data"])
                 self._post(TaskLaunched(task_id=task_id, data=data, task_info=task_id))
             case "KILL":
                 period = body.get("kill_policy", {}).get("grace_period")

@@ -1,4 +1,4 @@
-"""The master's process in the simulation: what reaches it over the virtual network."""
+"""The simulated master process, which serves schedulers and agents over the virtual network."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ __all__ = ["MASTER", "Call", "Master", "ReadState", "Registry", "SubscribeCall",
 
 
 class Wire:
-    """Our end.  At the other one, `take` is called with each message that is sent."""
+    """The model's Stream over a channel.  `on_message` receives each message at the remote end."""
 
     __slots__ = ("_end", "_take")
 
-    def __init__(self, end: End, take: Callable[[Any], object]) -> None:
+    def __init__(self, end: End, on_message: Callable[[Any], object]) -> None:
         self._end = end
-        self._take = take
+        self._on_message = on_message
 
     @property
     def on_end(self) -> Callable[[], None] | None:
@@ -51,7 +51,7 @@ class Wire:
         return self._end.closed
 
     def send(self, message: Any) -> None:
-        self._end.send(self._take, message)
+        self._end.send(self._on_message, message)
 
     def close(self) -> None:
         self._end.close()
@@ -62,19 +62,19 @@ MASTER = ("master", 5050)
 
 @frozen
 class SubscribeCall:
-    """SUBSCRIBE: the head of the answer and then events go down `stream`."""
+    """A SUBSCRIBE call.  The response header and then the events are sent on `stream`."""
 
     info: Json
-    """FrameworkInfo."""
+    """The FrameworkInfo."""
     stream: End
     head: Callable[[str], None]
-    """Takes the Mesos-Stream-Id."""
+    """The callback that receives the Mesos-Stream-Id header."""
     take: Callable[[Json], None]
 
 
 @frozen
 class Call:
-    """Any other scheduler call."""
+    """Any scheduler call other than SUBSCRIBE."""
 
     framework_id: str
     stream_id: str
@@ -83,25 +83,27 @@ class Call:
 
 @frozen
 class ReadState:
-    """GET /state; the frameworks of this name."""
+    """A GET /state request, limited to the frameworks with this name."""
 
     framework_name: str
 
 
 @dataclass(eq=False)
 class Registry(books.Registry):
-    """With what is done to this Mesos alone."""
+    """The model's registry, with the faults that only the simulation injects."""
 
     masters: int = 0
     message_fate: Callable[[], Sequence[float]] | None = None
-    """After how many more seconds a framework message arrives, each time that it does; None: once,
-    at once."""
+    """A function that returns one delay in seconds per delivery of a framework message.
+
+    None means that each message is delivered once, without delay.
+    """
     frameworks_hidden: bool = False
     """Whether access control lists hide all frameworks in the state."""
 
 
 class Master(master.Master):
-    """One life of the leading master."""
+    """One run of the leading master."""
 
     def __init__(
         self,
@@ -111,16 +113,16 @@ class Master(master.Master):
         registry: Registry,
         on_call: Callable[[Call], None],
     ) -> None:
-        """`on_call` is told of every call that is carried out."""
+        """Create a master.  It passes each accepted call other than SUBSCRIBE to `on_call`."""
         registry.masters += 1
         super().__init__(network.clock, random, options, f"m{registry.masters}", registry)
         self._network = network
         self._registry = registry
         self._on_call = on_call
-        self._ends: list[End] = []
-        self._streams = 0
+        self._connections: list[End] = []
+        self._stream_count = 0
 
-    # Life
+    # Life cycle
 
     def start(self, recovery: float = 0.0) -> None:
         """Listen, and begin to offer."""
@@ -128,32 +130,32 @@ class Master(master.Master):
         super().start(recovery)
 
     def kill(self) -> None:
-        """SIGKILL: every connection ends."""
+        """Act on SIGKILL: stop listening, and close every connection."""
         if not self.running:
             return
         self.end()
         self._network.unlisten(*MASTER, self)
-        for end in self._ends:
+        for end in self._connections:
             end.close()
 
-    def _accept(self, end: End) -> None:
-        """A connection ends with this process."""
-        self._ends = [one for one in self._ends if not one.closed]
-        self._ends.append(end)
+    def _track_connection(self, end: End) -> None:
+        """Remember a connection, so that `kill` can close it."""
+        self._connections = [other for other in self._connections if not other.closed]
+        self._connections.append(end)
 
     # Schedulers
 
     def receive(self, request: Any, exchange: Exchange) -> None:
-        """A call over HTTP."""
-        self.do(self._answer, request, exchange)
+        """Handle an HTTP request, or defer it while the process is paused."""
+        self.do(self._handle_request, request, exchange)
 
-    def _answer(self, request: Any, exchange: Exchange) -> None:
+    def _handle_request(self, request: Any, exchange: Exchange) -> None:
         if isinstance(request, ReadState):
             exchange.reply(self.state(request.framework_name))
         elif self.recovering:
             exchange.reply(Refused(503, "Master has not finished recovery"))
         elif isinstance(request, SubscribeCall):
-            self._accept(request.stream)
+            self._track_connection(request.stream)
             exchange.reply(None)
             self._subscribe(request)
         else:
@@ -167,36 +169,37 @@ class Master(master.Master):
             self.carry_out(framework, call_of(request.command, framework.id))
 
     def _subscribe(self, request: SubscribeCall) -> None:
-        self._streams += 1
-        stream_id = f"{self.books.master_id}-{self._streams}"
-        stream = _Answer(request.stream, request.take, request.head, stream_id)
+        self._stream_count += 1
+        stream_id = f"{self.books.master_id}-{self._stream_count}"
+        stream = _SubscribeResponse(request.stream, request.take, request.head, stream_id)
         subscribe = {"framework_info": request.info}
         self.frameworks.subscribe(subscribe, stream, stream_id, {"hostname": MASTER[0]})
 
     def carry_out(self, framework: Framework, call: Like) -> None:
-        """Of framework messages Mesos promises nothing."""
+        """Handle a call.  Framework messages may be lost, delayed or duplicated, as in Mesos."""
         if call["type"] == "MESSAGE":
-            for seconds in self._arrivals():
+            for seconds in self._delivery_delays():
                 self.clock.call_after(seconds, super().carry_out, framework, call)
         else:
             super().carry_out(framework, call)
 
-    def _arrivals(self) -> Sequence[float]:
-        fate = self._registry.message_fate
-        return (0.0,) if fate is None else fate()
+    def _delivery_delays(self) -> Sequence[float]:
+        """Return one delay in seconds for each time that the next framework message arrives."""
+        draw_delays = self._registry.message_fate
+        return (0.0,) if draw_delays is None else draw_delays()
 
     # Agents
 
     def from_agent(self, end: End, stream: Stream, message: Any) -> None:
-        """What an agent says over its connection."""
+        """Handle an agent's message, and track its connection if it is a registration."""
         if isinstance(message, RegisterSlave):
-            self._accept(end)
+            self._track_connection(end)
         self.hear(stream, message)
 
     def take(self, agent: AgentRecord, message: Any) -> None:
-        """The same of what executors say to schedulers."""
+        """Handle an agent's message.  Framework messages may be lost, delayed or duplicated."""
         if isinstance(message, ExecutorToFramework):
-            for seconds in self._arrivals():
+            for seconds in self._delivery_delays():
                 self.clock.call_after(seconds, super().take, agent, message)
         else:
             super().take(agent, message)
@@ -204,8 +207,8 @@ class Master(master.Master):
     # The state
 
     def state(self, framework_name: str) -> MasterState:
-        """`/state`, as far as decisions read it; one that still recovers shows nothing at all."""
-        known = self.books
+        """Return the part of /state that the scheduler reads.  It is empty during recovery."""
+        master_records = self.books
         if self.recovering:
             return MasterState(
                 registered_agents=frozenset(),
@@ -214,69 +217,75 @@ class Master(master.Master):
                 frameworks=(),
             )
         return MasterState(
-            registered_agents=frozenset(a.id for a in known.agents.values() if a.connected),
-            outstanding_agents=len(known.recovered),
-            unreachable_agents=len(known.registry.unreachable),
+            registered_agents=frozenset(
+                a.id for a in master_records.agents.values() if a.connected
+            ),
+            outstanding_agents=len(master_records.recovered),
+            unreachable_agents=len(master_records.registry.unreachable),
             frameworks=tuple(
-                self._listed(framework)
-                for framework in known.frameworks.values()
+                self._to_listed_framework(framework)
+                for framework in master_records.frameworks.values()
                 if framework.info["name"] == framework_name and not self._registry.frameworks_hidden
             ),
             idle_volumes=only_volumes(
-                possible_offer(slave_full(known, agent), role)
-                for agent in known.agents.values()
+                possible_offer(slave_full(master_records, agent), role)
+                for agent in master_records.agents.values()
                 if agent.connected
                 for role in agent.total.reserved
             ),
-            unrelated_frameworks=frozenset(known.completed_frameworks),
+            unrelated_frameworks=frozenset(master_records.completed_frameworks),
         )
 
     def schedule(self) -> tuple[MachineWindow, ...]:
-        """`/maintenance/schedule`."""
+        """Return the contents of /maintenance/schedule."""
         scheduled = self.books.registry.maintenance
         return tuple(MachineWindow(hostname=host, window=scheduled[host]) for host in scheduled)
 
-    def _listed(self, framework: Framework) -> ListedFramework:
-        known = [task for _, task in self.books.tasks_of(framework.id)]
+    def _to_listed_framework(self, framework: Framework) -> ListedFramework:
+        reachable = [task for _, task in self.books.tasks_of(framework.id)]
         return ListedFramework(
             id=framework.id,
             name=framework.info["name"],
             active=framework.connected,
             connected=framework.connected,
             webui_url=framework.info.get("webui_url", ""),
-            tasks=tuple(listed(task) for task in (*known, *framework.unreachable.values())),
+            tasks=tuple(listed(task) for task in (*reachable, *framework.unreachable.values())),
             completed=tuple(map(listed, framework.completed)),
         )
 
 
-class _Answer(Wire):
-    """The answer to SUBSCRIBE: its head comes before the first event of who was not refused."""
+class _SubscribeResponse(Wire):
+    """The response stream of SUBSCRIBE.  It sends the stream ID just before SUBSCRIBED."""
 
     __slots__ = ("_head",)
 
     def __init__(
-        self, end: End, take: Callable[[Json], None], head: Callable[[str], None], stream_id: str
+        self,
+        end: End,
+        on_event: Callable[[Json], None],
+        on_stream_id: Callable[[str], None],
+        stream_id: str,
     ) -> None:
-        super().__init__(end, take)
-        self._head = (head, stream_id)
+        super().__init__(end, on_event)
+        self._header_delivery = (on_stream_id, stream_id)
 
     def send(self, message: Json) -> None:
         if message["type"] == "SUBSCRIBED":
-            self._end.send(*self._head)
+            self._end.send(*self._header_delivery)
         if message["type"] == "HEARTBEAT" and self._end.given_up:
-            # The other side confirmed nothing for so long that the kernel ends the connection.
+            # The peer has acknowledged nothing for so long that the kernel resets the connection.
             self._end.reset()
         else:
             super().send(message)
 
 
 def listed(task: Task) -> ListedTask:
-    """As `/state` shows it."""
+    """Return the task as /state lists it."""
     labels = task.info["labels"]["labels"]
     return ListedTask(
         id=task.id,
         agent_id=task.agent_id,
         executor_id=task.executor_id,
         state=TaskState(task.state),
-        labels={one["key"]: one["value"] for one in reversed(labels)},
+        labels={label["key"]: label["value"] for label in reversed(labels)},
     )

@@ -1,4 +1,4 @@
-"""How the simulated Mesos is set up: Mesos' own flags, with Mesos' own defaults.  Values only."""
+"""The settings of the simulated Mesos: Mesos' own flags, with Mesos' own defaults."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ def zone_name(number: int) -> str:
 
 @frozen(kw_only=True)
 class AgentSpec:
-    """What one agent offers.  cpus in cores, mem and disk in MiB."""
+    """The resources and location of one agent.  `memory` and `disk` are in MiB."""
 
     cpus: float = 4.0
     memory: float = 8192.0
     disk: float = 32768.0
     ports: tuple[int, int] = (31000, 31099)
-    """First and last."""
+    """The first and the last port."""
     attributes: tuple[tuple[str, str], ...] = ()
     region: str = ""
     zone: str = ""
 
     def total(self) -> Resources:
-        """All that there is."""
+        """Return all of the agent's resources."""
         amounts = {"cpus": self.cpus, "mem": self.memory, "disk": self.disk}
         scalars = {name: round(amount * 1000) for name, amount in amounts.items()}
         return Resources(scalars, {"ports": (self.ports,)})
 
     def info(self, host: str, port: int) -> Json:
-        """The AgentInfo."""
+        """Return the AgentInfo."""
         info: Json = {"hostname": host, "port": port}
         if self.attributes:
             info["attributes"] = render_attributes(dict(self.attributes))
@@ -47,7 +47,7 @@ class AgentSpec:
 
 @frozen(kw_only=True)
 class FrameworkInfo:
-    """What a scheduler says of its framework.  Always checkpointed and PARTITION_AWARE."""
+    """A framework's settings.  It always uses checkpointing and is PARTITION_AWARE."""
 
     name: str = "etcd-simulated"
     failover_timeout: float = 604800.0
@@ -55,7 +55,7 @@ class FrameworkInfo:
     webui_url: str = ""
 
     def to_json(self, framework_id: str) -> Json:
-        """The v1 API's; `framework_id` is "" for a new framework."""
+        """Return the v1 API's FrameworkInfo.  `framework_id` is "" for a new framework."""
         info: Json = {
             "user": "root",
             "name": self.name,
@@ -70,13 +70,13 @@ class FrameworkInfo:
 
 @frozen(kw_only=True)
 class MesosOptions(MasterSettings, AgentSettings):
-    """Of the master and all agents.  Times are in seconds."""
+    """The settings of the master and of all agents.  Times are in seconds."""
 
     recovery: float = 0.2
     """How long a new master answers 503, reading its registry."""
     boot_seconds: float = 0.1
-    """From the start of an agent daemon to its first call."""
+    """The time from the start of an agent process until it listens."""
     fetch_seconds: tuple[float, float] = (0.2, 1.5)
-    """Fetching and starting a container takes between these."""
+    """The minimum and maximum time to fetch and start a container."""
     agents: tuple[AgentSpec, ...] = field(default=(AgentSpec(),) * 5)
-    """One per host, in the order of the hosts."""
+    """One agent per host, in the order of the hosts."""

@@ -1,7 +1,7 @@
-"""A scheduler's port to Mesos, with the manners of `adapters.mesos.scheduler` and `master_state`.
+"""The simulated counterpart of the scheduler's Mesos adapters.
 
-Commands are carried out one after the other, each under the subscription that was current when it
-was submitted; one Subscribe is one attempt; nothing is retried.  Nothing is decided here.
+Calls run one at a time, each under the subscription that was current when it was submitted.
+Nothing is retried, not even Subscribe.
 """
 
 from __future__ import annotations
@@ -63,23 +63,21 @@ from etcdmesos.statemachine.ports import Post
 __all__ = ["SchedulerPort", "Subscription"]
 
 
-# One SUBSCRIBE of a scheduler and, if the master takes it, the stream until it ends.
-#
-# Posts what the real adapter posts, and its end exactly once.
-
-
 SUBSCRIBE_SECONDS = 10.0
 SILENCE_SECONDS = 45.0
-"""Three heartbeats."""
+"""The time of three heartbeats."""
 
 
 class Subscription:
-    """Used once: `start`, then `end`."""
+    """One SUBSCRIBE call and, if the master accepts it, the stream of events until it ends.
+
+    It posts the same events as the real adapter, and reports its end once.  It cannot be reused.
+    """
 
     def __init__(
         self,
         channels: Channels,
-        party: str,
+        endpoint: str,
         post: Post[Event],
         info: FrameworkInfo,
         framework_id: str,
@@ -89,72 +87,77 @@ class Subscription:
         self.up = False
         self._channels = channels
         self._network = channels.network
-        self._party = party
+        self._endpoint = endpoint
         self._post = post
         self._info = info
         self._channel: Channel | None = None
-        self._heard = channels.network.clock.now
+        self._last_event_time = channels.network.clock.now
         self._deadline: Timer | None = None
         self._ended = self._established = self._refused = False
 
     def start(self) -> None:
-        """Make the attempt."""
+        """Send SUBSCRIBE to the master."""
         if self._ended:
             return
-        channel = self._channel = self._channels.open(self._party, MASTER[0])
+        channel = self._channel = self._channels.open(self._endpoint, MASTER[0])
         channel.client.on_end = lambda: self.end("the master closed the connection")
         info = self._info.to_json(self.framework_id)
-        request = SubscribeCall(info, channel.server, self._head, self.take)
-        self._deadline = self._network.clock.call_after(SUBSCRIBE_SECONDS, self._too_late)
-        # The time-out is kept here: an answer is worth nothing without the events.
-        self._network.call(self._party, MASTER, request, 2 * SUBSCRIBE_SECONDS, self._answered)
+        request = SubscribeCall(info, channel.server, self._set_stream_id, self.take)
+        self._deadline = self._network.clock.call_after(
+            SUBSCRIBE_SECONDS, self._on_subscribe_timeout
+        )
+        # The timer above fires before the call's own timeout.  It also covers a response that no
+        # SUBSCRIBED event follows.
+        self._network.call(
+            self._endpoint, MASTER, request, 2 * SUBSCRIBE_SECONDS, self._on_response
+        )
 
-    def _answered(self, answer: Any) -> None:
-        if isinstance(answer, Refused):
-            self.end(f"the master answered {answer.status}: {answer.text}")
-        elif isinstance(answer, CallFailure) and not self.up:
-            self.end(answer.value)
+    def _on_response(self, response: Any) -> None:
+        if isinstance(response, Refused):
+            self.end(f"the master answered {response.status}: {response.text}")
+        elif isinstance(response, CallFailure) and not self.up:
+            self.end(response.value)
 
-    def _too_late(self) -> None:
+    def _on_subscribe_timeout(self) -> None:
         self.end(f"no answer within {SUBSCRIBE_SECONDS:g} s")
 
-    def _head(self, stream_id: str) -> None:
+    def _set_stream_id(self, stream_id: str) -> None:
         self.stream_id = stream_id
 
-    def take(self, said: Json) -> None:
-        """An event of the stream."""
+    def take(self, api_event: Json) -> None:
+        """Translate an event from the master into the scheduler's event, and post it."""
         if self._ended:
             return
-        self._heard = self._network.clock.now
-        event = event_of(said)
+        self._last_event_time = self._network.clock.now
+        event = event_of(api_event)
         if isinstance(event, FrameworkRefused):
             self._refused = True
             self._post(event)
             self.end(f"the master sent ERROR: {event.message}")
         elif isinstance(event, Subscribed):
-            self._begin(event)
+            self._on_subscribed(event)
         elif event is not None and self.up:
             self._post(event)
 
-    def _begin(self, event: Subscribed) -> None:
+    def _on_subscribed(self, event: Subscribed) -> None:
         self.framework_id = event.framework_id
         self.up = self._established = True
         if self._deadline is not None:
             self._deadline.cancel()
-        self._deadline = self._network.clock.call_after(SILENCE_SECONDS, self._look)
+        self._deadline = self._network.clock.call_after(SILENCE_SECONDS, self._check_heartbeat)
         self._post(event)
 
-    def _look(self) -> None:
-        due = self._heard + SILENCE_SECONDS
+    def _check_heartbeat(self) -> None:
+        due = self._last_event_time + SILENCE_SECONDS
         if self._ended:
             return
         if self._network.clock.now >= due:
             self.end(f"no heartbeat from the master for {SILENCE_SECONDS:g} s")
         else:
-            self._deadline = self._network.clock.call_at(due, self._look)
+            self._deadline = self._network.clock.call_at(due, self._check_heartbeat)
 
     def end(self, reason: str) -> None:
-        """It is over; told once, and nothing of it after that."""
+        """Close the subscription and report that once.  No further events are posted."""
         if self._ended:
             return
         self._ended = True
@@ -163,7 +166,7 @@ class Subscription:
             self._deadline.cancel()
         if self._channel is not None:
             self._channel.client.close()
-        # An attempt that ended in FrameworkRefused has had its one event.
+        # For a refused attempt, FrameworkRefused has already reported the end.
         if self._established or not self._refused:
             self._post(Disconnected(reason=reason))
 
@@ -171,11 +174,12 @@ class Subscription:
 CALL_SECONDS = 10.0
 STATE_SECONDS = 20.0
 SCHEDULE_SECONDS = 0.002
-"""Not drawn: it is read every minute in every world, whether there is anything on it or not."""
+"""The latency is fixed, not random: every simulation reads the maintenance schedule each minute,
+even if it is empty."""
 
 
 class SchedulerPort:
-    """A CommandPort for one scheduler process on the party `party`."""
+    """A CommandPort for one scheduler process at the network endpoint `endpoint`."""
 
     carries_out: tuple[type, ...] = (
         Subscribe,
@@ -198,20 +202,20 @@ class SchedulerPort:
     )
 
     def __init__(
-        self, channels: Channels, party: str, post: Post[Event], info: FrameworkInfo
+        self, channels: Channels, endpoint: str, post: Post[Event], info: FrameworkInfo
     ) -> None:
         self._channels = channels
         self._network = channels.network
-        self._party = party
+        self._endpoint = endpoint
         self._post = post
         self._info = info
         self._subscription: Subscription | None = None
-        self._jobs: deque[tuple[Command, Subscription | None, float]] = deque()
-        self._under_way: tuple[Command, Subscription] | None = None
+        self._queue: deque[tuple[Command, Subscription | None, float]] = deque()
+        self._current_call: tuple[Command, Subscription] | None = None
         self._closed = False
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`."""
+        """Start a read at once, or queue any other command.  The outcome is posted as an event."""
         if isinstance(command, ReadMasterState):
             self._read_state(command)
             return
@@ -225,112 +229,114 @@ class SchedulerPort:
             self._network.clock.call_after(SCHEDULE_SECONDS, self._list_sandbox, command)
             return
         if isinstance(command, Subscribe):
-            self._end("closed in favour of a new subscription")
+            self._end_subscription("closed in favour of a new subscription")
             self._subscription = Subscription(
-                self._channels, self._party, self._post, self._info, command.framework_id
+                self._channels, self._endpoint, self._post, self._info, command.framework_id
             )
-        self._jobs.append((command, self._subscription, self._network.clock.now))
-        self._next()
+        self._queue.append((command, self._subscription, self._network.clock.now))
+        self._run_queue()
 
     def close(self) -> None:
-        """The process ends: its connections do."""
+        """Drop the queued commands and end the subscription, because the process exits."""
         self._closed = True
-        self._jobs.clear()
-        self._end("the Mesos adapter was closed")
+        self._queue.clear()
+        self._end_subscription("the Mesos adapter was closed")
 
-    def _end(self, reason: str) -> None:
+    def _end_subscription(self, reason: str) -> None:
         subscription = self._subscription
         if subscription is None:
             return
         subscription.end(reason)
-        if self._under_way is not None and self._under_way[1] is subscription:
+        if self._current_call is not None and self._current_call[1] is subscription:
             # The real adapter cuts the call's connection.
-            command, _ = self._under_way
-            self._under_way = None
+            command, _ = self._current_call
+            self._current_call = None
             self._post(CommandUnknown(command=command, reason=reason))
 
     # Calls
 
-    def _next(self) -> None:
-        while self._jobs and self._under_way is None:
-            command, subscription, submitted = self._jobs.popleft()
+    def _run_queue(self) -> None:
+        while self._queue and self._current_call is None:
+            command, subscription, submitted_at = self._queue.popleft()
             if isinstance(command, Subscribe):
                 assert subscription is not None
                 subscription.start()
             else:
-                self._carry_out(command, subscription, submitted)
+                self._send_call(command, subscription, submitted_at)
 
-    def _carry_out(
-        self, command: Command, subscription: Subscription | None, submitted: float
+    def _send_call(
+        self, command: Command, subscription: Subscription | None, submitted_at: float
     ) -> None:
-        problem = self._problem(command, subscription, submitted)
-        if problem or subscription is None:
-            self._post(CommandFailed(command=command, reason=problem))
+        blocker = self._send_blocker(command, subscription, submitted_at)
+        if blocker or subscription is None:
+            self._post(CommandFailed(command=command, reason=blocker))
         elif isinstance(command, Acknowledge) and not command.status.uuid:
-            # Without a uuid there is nothing to acknowledge: the master speaks for itself.
+            # An update without a uuid comes from the master, and needs no acknowledgement.
             self._post(CommandDone(command=command))
         elif not subscription.up:
             self._post(CommandFailed(command=command, reason="not subscribed"))
         else:
-            under_way = self._under_way = (command, subscription)
+            call = self._current_call = (command, subscription)
             self._network.call(
-                self._party,
+                self._endpoint,
                 MASTER,
                 Call(subscription.framework_id, subscription.stream_id, command),
                 CALL_SECONDS,
-                lambda answer: self._answered(under_way, answer),
+                lambda response: self._on_response(call, response),
             )
 
-    def _problem(
-        self, command: Command, subscription: Subscription | None, submitted: float
+    def _send_blocker(
+        self, command: Command, subscription: Subscription | None, submitted_at: float
     ) -> str:
+        """Return why the command must fail without being sent, or ""."""
         if subscription is None:
             return "not subscribed"
-        if self._network.clock.now - submitted > CALL_SECONDS:
+        if self._network.clock.now - submitted_at > CALL_SECONDS:
             return f"waited {CALL_SECONDS:g} s behind other calls"
         if isinstance(command, Launch) and not command.tasks:
             return "there is no task to launch"
         return ""
 
-    def _answered(self, under_way: tuple[Command, Subscription], answer: Any) -> None:
-        if self._under_way is not under_way or self._closed:
+    def _on_response(self, call: tuple[Command, Subscription], response: Any) -> None:
+        """Post the outcome of a call, and send the next.  A response of None means success."""
+        if self._current_call is not call or self._closed:
             return
-        self._under_way = None
-        command = under_way[0]
-        if answer is None:
+        self._current_call = None
+        command = call[0]
+        if response is None:
             self._post(CommandDone(command=command))
-        elif isinstance(answer, Refused):
-            reason = f"the master answered {answer.status}: {answer.text}"
+        elif isinstance(response, Refused):
+            reason = f"the master answered {response.status}: {response.text}"
             self._post(CommandFailed(command=command, reason=reason))
-        elif answer in (CallFailure.REFUSED, CallFailure.NO_CONNECTION):
-            self._post(CommandFailed(command=command, reason=answer.value))
+        elif response in (CallFailure.REFUSED, CallFailure.NO_CONNECTION):
+            self._post(CommandFailed(command=command, reason=response.value))
         else:
-            self._post(CommandUnknown(command=command, reason=answer.value))
-        self._next()
+            self._post(CommandUnknown(command=command, reason=response.value))
+        self._run_queue()
 
     # The state
 
     def _read_state(self, command: ReadMasterState) -> None:
         request = ReadState(self._info.name)
         self._network.call(
-            self._party,
+            self._endpoint,
             MASTER,
             request,
             STATE_SECONDS,
-            lambda answer: self._state_read(command, answer),
+            lambda response: self._on_state_response(command, response),
         )
 
-    def _state_read(self, command: ReadMasterState, answer: Any) -> None:
+    def _on_state_response(self, command: ReadMasterState, response: Any) -> None:
         if self._closed:
             return
-        if isinstance(answer, MasterState):
-            self._post(MasterStateRead(state=answer, subscription=command.subscription))
+        if isinstance(response, MasterState):
+            self._post(MasterStateRead(state=response, subscription=command.subscription))
         else:
-            reason = answer.text if isinstance(answer, Refused) else answer.value
+            reason = response.text if isinstance(response, Refused) else response.value
             self._post(CommandFailed(command=command, reason=reason))
 
     def _read_last_words(self, command: ReadLastWords) -> None:
-        """Executors write nothing here."""
+        """Post an empty text, because simulated executors write no output."""
         if not self._closed:
             self._post(LastWordsRead(member=command.member, status=command.status, text=""))
 
@@ -353,7 +359,7 @@ class SchedulerPort:
         agent = self._network.listener(host, AGENT_PORT)
         if not isinstance(agent, Agent) or agent.paused:
             return None
-        return agent if self._network.connected(self._party, host) else None
+        return agent if self._network.connected(self._endpoint, host) else None
 
     def _post_unless_closed(self, event: Event) -> None:
         if not self._closed:
@@ -366,7 +372,7 @@ class SchedulerPort:
         if (
             isinstance(master, Master)
             and not master.paused
-            and self._network.connected(self._party, MASTER[0])
+            and self._network.connected(self._endpoint, MASTER[0])
         ):
             self._post(MaintenanceRead(machines=master.schedule()))
         else:

@@ -1,7 +1,6 @@
-"""The simulated Mesos as one object: set it up, give schedulers their ports, break and heal it.
+"""The simulated Mesos as one object, which creates schedulers' ports and injects faults.
 
-Every fault here is something that happens to real ones.  What follows from it is decided in the
-daemons, not here.
+Every fault here also happens to a real Mesos.  The master and the agents decide its consequences.
 """
 
 from __future__ import annotations
@@ -32,16 +31,16 @@ __all__ = ["SimulatedMesos"]
 
 @frozen
 class Running:
-    """An executor that lives."""
+    """An executor whose process is running."""
 
     first: Task
-    """The task that brought it."""
+    """The task that caused the executor's launch."""
     launched: Mapping[str, ListedTask]
-    """Its tasks, as its agent has them."""
+    """The executor's tasks, as its agent sees them."""
 
 
 class SimulatedMesos:
-    """A master at the party "master" and an agent on each of `hosts`, named as its host is."""
+    """A master at the network endpoint "master", and one agent per host, named after the host."""
 
     def __init__(
         self,
@@ -52,14 +51,14 @@ class SimulatedMesos:
         factory: ExecutorFactory,
         options: MesosOptions | None = None,
     ) -> None:
-        """`factory` starts what runs in a container."""
+        """Create the cluster without starting it.  `factory` starts each container's process."""
         self.options = options or MesosOptions()
         if len(hosts) > len(self.options.agents):
             raise ImpossibleWorld(f"{len(hosts)} hosts, {len(self.options.agents)} agents")
         self.on_call: Callable[[Call], None] | None = None
-        """Told of every scheduler call that a master carries out."""
+        """The callback for every scheduler call that a master accepts, except SUBSCRIBE."""
         self.on_gone: Callable[[Host], None] | None = None
-        """Told of every machine that the operator marks as gone."""
+        """The callback for every machine that the operator marks as gone."""
         self.channels = Channels(network)
         self.registry = Registry()
         self.disks = {
@@ -84,32 +83,32 @@ class SimulatedMesos:
     def scheduler_port(
         self, party: str, post: Post[Event], info: FrameworkInfo | None = None
     ) -> SchedulerPort:
-        """A CommandPort for a scheduler process on `party`; `close` it when the process ends."""
+        """Return a CommandPort for a scheduler process.  Close it when the process exits."""
         return SchedulerPort(self.channels, party, post, info or FrameworkInfo())
 
-    # Looking
+    # Inspection
 
     @property
     def agents(self) -> tuple[str, ...]:
-        """Their names, in order."""
+        """Return the agents' names, in order."""
         return tuple(self.disks)
 
     def daemon(self, agent: str) -> Agent | None:
-        """The daemon that runs there, if any."""
+        """Return the agent's process, or None if it is not running."""
         return self.disks[agent].daemon
 
     def agent_id(self, agent: str) -> str:
-        """The id last given to the agent, "" if none."""
+        """Return the agent's current ID, or "" if it has none."""
         return self.disks[agent].agent_id
 
     def executors(self) -> tuple[Running, ...]:
-        """Every executor whose process lives, whoever knows of it."""
+        """Return every running executor, even if its agent or the master has forgotten it."""
         return tuple(
-            Running(one.first, {task.id: listed(task) for task in one.launched.values()})
-            for one in self._executors()
+            Running(executor.first, {task.id: listed(task) for task in executor.launched.values()})
+            for executor in self._running_executors()
         )
 
-    def _executors(self) -> Iterator[Executor]:
+    def _running_executors(self) -> Iterator[Executor]:
         return (
             executor
             for disk in self.disks.values()
@@ -118,28 +117,30 @@ class SimulatedMesos:
         )
 
     def executor(self, task_id: str) -> Executor | None:
-        """The living executor that was given this task."""
-        for executor in self._executors():
+        """Return the running executor that was given this task, if any."""
+        for executor in self._running_executors():
             if executor.first.id == task_id or task_id in executor.launched:
                 return executor
         return None
 
     def check(self) -> None:
-        """Raise ImpossibleWorld if this Mesos could not exist."""
-        books = self.master.books
-        for agent in books.agents.values():
-            lent = agent.used() + books.offered(agent.id)
-            if not agent.total.contains(lent):
+        """Raise ImpossibleWorld if a real Mesos could not be in this state."""
+        records = self.master.books
+        for agent in records.agents.values():
+            allocated = agent.used() + records.offered(agent.id)
+            if not agent.total.contains(allocated):
                 raise ImpossibleWorld(
-                    f"more resources of {agent.id} are allocated than it has: {lent}"
+                    f"more resources of {agent.id} are allocated than it has: {allocated}"
                 )
-            if agent.free not in (None, agent.total - lent):
-                raise ImpossibleWorld(f"{agent.id} has {agent.total - lent} free, not {agent.free}")
-            if agent.id in (*self.registry.gone, *self.registry.unreachable, *books.recovered):
+            if agent.free not in (None, agent.total - allocated):
+                raise ImpossibleWorld(
+                    f"{agent.id} has {agent.total - allocated} free, not {agent.free}"
+                )
+            if agent.id in (*self.registry.gone, *self.registry.unreachable, *records.recovered):
                 raise ImpossibleWorld(f"{agent.id} is both registered and unregistered")
-        for framework in books.frameworks.values():
+        for framework in records.frameworks.values():
             for task_id in framework.unreachable:
-                if books.find_task(framework.id, task_id) is not None:
+                if records.find_task(framework.id, task_id) is not None:
                     raise ImpossibleWorld(f"{task_id} is both reachable and unreachable")
         for disk in self.disks.values():
             for executor in (*disk.executors.values(), *disk.ended):
@@ -152,18 +153,18 @@ class SimulatedMesos:
     # The master
 
     def _new_master(self) -> Master:
-        return Master(self._network, self._random, self.options, self.registry, self._called)
+        return Master(self._network, self._random, self.options, self.registry, self._notify_call)
 
-    def _called(self, call: Call) -> None:
+    def _notify_call(self, call: Call) -> None:
         if self.on_call is not None:
             self.on_call(call)
 
     def kill_master(self) -> None:
-        """SIGKILL of the leading master; nobody leads until `start_master`."""
+        """Kill the leading master.  There is no leader until `start_master`."""
         self.master.kill()
 
     def start_master(self, agents_after: float = 0.0) -> None:
-        """Another master leads; no agent tries it before `agents_after` seconds have passed."""
+        """Start a new master.  Each agent waits up to `agents_after` extra seconds to register."""
         if self.master.running:
             return
         self.master = self._new_master()
@@ -173,22 +174,22 @@ class SimulatedMesos:
                 disk.daemon.do(disk.daemon.hold_off, agents_after * self._random.random())
 
     def fail_over(self, down: float = 5.0, agents_after: float = 0.0) -> None:
-        """SIGKILL of the leading master; another one leads `down` seconds later."""
+        """Kill the leading master, and start another one `down` seconds later."""
         self.kill_master()
         self._clock.call_after(down, self.start_master, agents_after)
 
     def pause_master(self) -> None:
-        """SIGSTOP."""
+        """Send SIGSTOP to the master."""
         self.master.pause()
 
     def resume_master(self) -> None:
-        """SIGCONT."""
+        """Send SIGCONT to the master."""
         self.master.resume()
 
     def rescind_offers(self, agent: str = "") -> int:
-        """Take back all offers, or those of one agent; how many there were."""
-        books = self.master.books
-        offers = books.offers_of(agent_id=self.agent_id(agent) if agent else "")
+        """Rescind all offers, or those of one agent.  Return how many there were."""
+        records = self.master.books
+        offers = records.offers_of(agent_id=self.agent_id(agent) if agent else "")
         if agent and not self.agent_id(agent):
             return 0
         for offer in offers:
@@ -196,16 +197,19 @@ class SimulatedMesos:
         return len(offers)
 
     def destroy_volume(self, agent: str, volume: str) -> bool:
-        """Somebody else of the role destroys a volume; whether it was there, and no task had it."""
-        books = self.master.books
-        record = books.agents.get(self.agent_id(agent))
+        """Destroy a volume, as another framework in the same role could.
+
+        Returns False if the volume does not exist, is in use, or is unreachable.
+        """
+        records = self.master.books
+        record = records.agents.get(self.agent_id(agent))
         if not self.master.running or record is None or not record.connected:
             return False
         self.rescind_offers(agent)
-        free = books.available(record)
+        free = records.available(record)
         for kind in [kind for kind in free.scalars if volume_of(kind) == volume]:
-            (there,) = resources.render(Resources({kind: free.scalars[kind]}))
-            destroy = {"type": "DESTROY", "destroy": {"volumes": [there]}}
+            (volume_json,) = resources.render(Resources({kind: free.scalars[kind]}))
+            destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
             self.master.accepting.convert(record, destroy, free, resources.role_of(kind))
             return True
         return False
@@ -219,42 +223,42 @@ class SimulatedMesos:
             Agent(self.channels, disk, self._random, self.options, self._factory).start()
 
     def kill_agent(self, agent: str) -> None:
-        """SIGKILL of the daemon; executors live on."""
+        """Kill the agent process.  Its executors keep running."""
         daemon = self.daemon(agent)
         if daemon is not None:
             daemon.kill()
 
     def restart_agent(self, agent: str, down: float = 0.0) -> None:
-        """SIGKILL of the daemon; it starts again after `down` seconds."""
+        """Kill the agent process, and start it again after `down` seconds."""
         self.kill_agent(agent)
         self._clock.call_after(down, self.start_agent, agent)
 
     def pause_agent(self, agent: str) -> None:
-        """SIGSTOP of the daemon."""
+        """Send SIGSTOP to the agent process."""
         daemon = self.daemon(agent)
         if daemon is not None:
             daemon.pause()
 
     def resume_agent(self, agent: str) -> None:
-        """SIGCONT of the daemon."""
+        """Send SIGCONT to the agent process."""
         daemon = self.daemon(agent)
         if daemon is not None:
             daemon.resume()
 
     def drain_agent(self, agent: str) -> None:
-        """DRAIN_AGENT; once its tasks have ended, it is an agent as before."""
+        """Kill the agent's tasks, as DRAIN_AGENT does.  The agent stays active."""
         daemon = self.daemon(agent)
         if daemon is not None:
             daemon.do(daemon.executors.drain)
 
     def unregister_agent(self, agent: str) -> None:
-        """SIGUSR1: the agent says good-bye, ends all executors and itself; back as a new one."""
+        """Send SIGUSR1: the agent unregisters, destroys its executors, loses its ID and exits."""
         daemon = self.daemon(agent)
         if daemon is not None:
             daemon.do(daemon.unregister)
 
     def mark_agent_gone(self, agent: str) -> None:
-        """The operator says that the agent never comes back.
+        """Mark the agent gone, as an operator does for a machine that will never return.
 
         Raises ImpossibleWorld while the host has power: operators must not lie.
         """
@@ -268,16 +272,19 @@ class SimulatedMesos:
         self.master.do(self.master.agents.mark_gone, disk.agent_id)
 
     def power_off(self, agent: str) -> None:
-        """The host loses power: everything on it ends; the disk keeps what was durable."""
+        """Cut the host's power.  All its processes die, and its disk keeps only durable data."""
         self.disks[agent].host.power_off()
 
     def power_on(self, agent: str, *, new_id: bool = False) -> None:
-        """The host is back.  Its agent knows what it ran, and what nobody has acknowledged yet; or
-        nothing, as its own data were lost, and gets a new id."""
+        """Power the host on, and start its agent.
+
+        The agent recovers its executors and unacknowledged updates.  With `new_id` it has lost that
+        state, and registers as a new agent.
+        """
         disk = self.disks[agent]
         if disk.host.up:
             return
-        # To bring back a machine that was said to be gone, one has to wipe the agent's data.
+        # A machine that was marked gone can only rejoin after the agent's state is wiped.
         if new_id or disk.agent_id in self.registry.gone:
             disk.forget()
         disk.host.power_on()
@@ -291,18 +298,18 @@ class SimulatedMesos:
         disk.address = disk.host.address = self._network.new_address(agent)
 
     def repeat_update(self, agent: str, task_id: str) -> bool:
-        """The agent sends an unacknowledged update once more; whether there is one."""
+        """Make the agent resend an unacknowledged update.  Return whether it sent one."""
         daemon = self.daemon(agent)
         return daemon is not None and daemon.updates.repeat(task_id)
 
     # Executors
 
     def fail_next_launch(self, agent: str, count: int = 1) -> None:
-        """The next containers there will not start: what they fetch can't be had."""
+        """Make the fetch fail for the agent's next `count` containers."""
         self.disks[agent].launches_to_fail = count
 
     def kill_executor(self, task_id: str) -> bool:
-        """SIGKILL of the executor's process, and so of all it started; whether there was one."""
+        """Kill the task's executor and all its child processes.  Return whether it was running."""
         executor = self.executor(task_id)
         if executor is None or executor.process is None:
             return False
@@ -310,12 +317,16 @@ class SimulatedMesos:
         return True
 
     def collect_sandboxes(self, agent: str) -> int:
-        """The agent deletes the sandboxes of executors that have ended; how many."""
+        """Delete the sandboxes of the agent's exited executors.  Return how many there were."""
         disk = self.disks[agent]
-        over = [one for one in disk.ended if one.process is None or not one.process.running]
-        for executor in over:
+        exited = [
+            candidate
+            for candidate in disk.ended
+            if candidate.process is None or not candidate.process.running
+        ]
+        for executor in exited:
             for path in disk.host.disk.paths:
                 if path.startswith(executor.sandbox + "/"):
                     disk.host.disk.delete(path)
             disk.ended.remove(executor)
-        return len(over)
+        return len(exited)
