@@ -15,7 +15,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
-from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import planted, schedule, sweep
 from etcdmesos.simulation.engine.workers import parallel_map
 from etcdmesos.simulation.faults import registered
@@ -24,6 +24,7 @@ from etcdmesos.simulation.schedule import Outcome, Report
 from etcdmesos.simulation.swarm import draw
 
 from . import scheduler_flags, sim_report
+from .daemon import exit_after
 from .flags import Flag, boolean, group, minutes, parse, text, whole_number
 
 PROGRAM = "etcd-mesos-sim"
@@ -82,25 +83,22 @@ SCHEDULER_FLAGS = tuple(
 
 
 def main() -> None:
-    """The console script: exit status 1 when an invariant was violated, 2 for bad usage."""
+    """Run the program.  The exit status is 1 for a violated invariant, and 2 for bad usage."""
     try:
-        sys.exit(run(sys.argv[1:]))
-    except EtcdMesosError as error:
-        print(f"{PROGRAM}: {error}", file=sys.stderr)
-        sys.exit(2 if isinstance(error, BadUsage) else 1)
+        exit_after(PROGRAM, run)
     except (KeyboardInterrupt, BrokenPipeError):
         sys.exit(130)
 
 
 def run(arguments: list[str]) -> int:
-    """Run what the arguments ask for; returns the exit status.  Raises BadUsage."""
+    """Run the simulations that `arguments` select, and return the exit status.  Raises BadUsage."""
     if report_flag := _first_given((*sim_report.FLAGS, *SCHEDULER_FLAGS), arguments):
         return _report(arguments, report_flag)
     # Other programs read variables with the names of the report's flags.
     foreign = {flag.variable for flag in sim_report.FLAGS}
     environment = {name: value for name, value in os.environ.items() if name not in foreign}
     values = parse(PROGRAM, DESCRIPTION, FLAGS, arguments, environment)
-    _refuse_nonsense(values)
+    _validate(values)
     if values["planted_bug"] == "list":
         for bug in planted.registered().values():
             print(f"{bug.name:<36} {bug.story}")
@@ -108,14 +106,14 @@ def run(arguments: list[str]) -> int:
     if values["seed"] is not None:
         return _replay(values)
     if values["case"]:
-        return _told(sweep.run(sweep.parse(values["case"]), _cores(values), print))
+        return _finish_replay(sweep.run(sweep.parse(values["case"]), _planted_cores(values), print))
     return _run_many(values)
 
 
 def _first_given(flags: Sequence[Flag], arguments: Sequence[str]) -> str:
     """Return the first of `flags` that is on the command line, or ""."""
-    given = {argument.partition("=")[0] for argument in arguments}
-    return next((f"-{flag.name}" for flag in flags if given.intersection(flag.written)), "")
+    typed_flags = {argument.partition("=")[0] for argument in arguments}
+    return next((f"-{flag.name}" for flag in flags if typed_flags.intersection(flag.written)), "")
 
 
 def _report(arguments: list[str], report_flag: str) -> int:
@@ -133,13 +131,13 @@ def _report(arguments: list[str], report_flag: str) -> int:
         return sim_report.run(values)
 
 
-def _refuse_nonsense(values: dict[str, Any]) -> None:
+def _validate(values: dict[str, Any]) -> None:
     for name in ("seeds", "jobs", "minutes", "cluster_size"):
         if values[name] is not None and values[name] <= 0:
             raise BadUsage(f"-{name.replace('_', '-')}: must be more than 0")
-    for name, most in MOST.items():
-        if (values[name] or 0) > most:
-            raise BadUsage(f"-{name.replace('_', '-')}={values[name]}: must be at most {most}")
+    for name, maximum in MOST.items():
+        if (values[name] or 0) > maximum:
+            raise BadUsage(f"-{name.replace('_', '-')}={values[name]}: must be at most {maximum}")
     if values["operation"] and not values["sweep"]:
         raise BadUsage("-operation requires -sweep")
     if values["operation"] not in ("", *sweep.OPERATIONS):
@@ -152,7 +150,8 @@ def _refuse_nonsense(values: dict[str, Any]) -> None:
         raise BadUsage(f"-planted-bug: unknown bug {bug!r}; see -planted-bug=list")
 
 
-def _cores(values: dict[str, Any]) -> Cores | None:
+def _planted_cores(values: dict[str, Any]) -> Cores | None:
+    """Return the step functions that contain -planted-bug, or None for the real ones."""
     bug = values["planted_bug"]
     return planted.registered()[bug].cores() if bug else None
 
@@ -160,36 +159,39 @@ def _cores(values: dict[str, Any]) -> Cores | None:
 def _replay(values: dict[str, Any]) -> int:
     options = draw(values["seed"], registered(), values["cluster_size"])
     print(options)
-    return _told(schedule.run(options, _cores(values), print))
+    return _finish_replay(schedule.run(options, _planted_cores(values), print))
 
 
-def _told(outcome: Outcome) -> int:
+def _finish_replay(outcome: Outcome) -> int:
+    """Print the violation if there is one, and return the exit status."""
     if outcome.violation:
         print(f"\n{outcome.violation}", file=sys.stderr)
     return 1 if outcome.violation else 0
 
 
-# Many
+# Running many simulations
 
 
 def _run_many(values: dict[str, Any]) -> int:
-    report, began = Report(), time.monotonic()
-    shown = 0.0
+    report = Report()
+    started_at = time.monotonic()
+    last_progress_at = 0.0
     runs = _runs(values)
-    for one, outcome in _outcomes(values, runs, began):
+    for seed_or_case, outcome in _outcomes(values, runs, started_at):
         report.add(outcome)
         if outcome.violation:
-            _tell_violation(values, one, outcome)
-        if sys.stderr.isatty() and time.monotonic() - shown > SHOWN_EVERY:
-            shown = time.monotonic()
-            _tell_progress(values, report, len(runs), shown - began)
+            _print_violation(values, seed_or_case, outcome)
+        if sys.stderr.isatty() and time.monotonic() - last_progress_at > SHOWN_EVERY:
+            last_progress_at = time.monotonic()
+            _print_progress(values, report, len(runs), last_progress_at - started_at)
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
-    print(report.text(time.monotonic() - began, counters=values["verbose"]))
+    print(report.text(time.monotonic() - started_at, counters=values["verbose"]))
     return 1 if report.violations else 0
 
 
 def _runs(values: dict[str, Any]) -> Sequence[Run]:
+    """Return the sweep's cases, or the seeds.  With -minutes, the seeds never run out."""
     if values["sweep"]:
         operations = [values["operation"]] if values["operation"] else sweep.OPERATIONS
         return [case for operation in operations for case in sweep.cases(operation)]
@@ -198,53 +200,61 @@ def _runs(values: dict[str, Any]) -> Sequence[Run]:
 
 
 def _outcomes(
-    values: dict[str, Any], runs: Sequence[Run], began: float
+    values: dict[str, Any], runs: Sequence[Run], started_at: float
 ) -> Iterator[tuple[Run, Outcome]]:
-    """The outcomes as they come, in the order of the runs."""
-    batches = ((values, batch) for batch in _batches(values, runs, began))
+    """Run the simulations in -jobs processes, and yield their outcomes in order."""
+    batches = ((values, batch) for batch in _batches(values, runs, started_at))
     if values["jobs"] == 1:
         yield from itertools.chain.from_iterable(map(_run_batch, batches))
         return
     with parallel_map(values["jobs"]) as run_all:
+        # Submit a few batches at a time, because -minutes is checked when a batch is created.
         waves = iter(lambda: list(itertools.islice(batches, values["jobs"] * 2)), [])
         for wave in waves:
             for outcomes in run_all(_run_batch, wave):
                 yield from outcomes
 
 
-def _batches(values: dict[str, Any], runs: Sequence[Run], began: float) -> Iterator[Sequence[Run]]:
+def _batches(
+    values: dict[str, Any], runs: Sequence[Run], started_at: float
+) -> Iterator[Sequence[Run]]:
     for first in range(0, len(runs), BATCH):
-        if values["minutes"] is not None and time.monotonic() - began >= values["minutes"] * 60:
+        if (
+            values["minutes"] is not None
+            and time.monotonic() - started_at >= values["minutes"] * 60
+        ):
             return
         yield runs[first : first + BATCH]
 
 
 def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, Outcome]]:
     values, runs = batch
-    cores = _cores(values)
+    cores = _planted_cores(values)
 
-    def outcome(one: Run) -> Outcome:
-        if isinstance(one, sweep.Case):
-            return sweep.run(one, cores)
-        return schedule.run(draw(one, registered(), values["cluster_size"]), cores)
+    def outcome(seed_or_case: Run) -> Outcome:
+        if isinstance(seed_or_case, sweep.Case):
+            return sweep.run(seed_or_case, cores)
+        return schedule.run(draw(seed_or_case, registered(), values["cluster_size"]), cores)
 
-    return [(one, outcome(one)) for one in runs]
-
-
-# Words
+    return [(seed_or_case, outcome(seed_or_case)) for seed_or_case in runs]
 
 
-def _tell_violation(values: dict[str, Any], one: Run, outcome: Outcome) -> None:
+# Output
+
+
+def _print_violation(values: dict[str, Any], seed_or_case: Run, outcome: Outcome) -> None:
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
-    replay = f"{PROGRAM} -{'case' if isinstance(one, sweep.Case) else 'seed'}={one}"
+    replay = (
+        f"{PROGRAM} -{'case' if isinstance(seed_or_case, sweep.Case) else 'seed'}={seed_or_case}"
+    )
     for name in ("cluster_size", "planted_bug"):
         if values[name]:
             replay += f" -{name.replace('_', '-')}={values[name]}"
     print(f"{outcome.violation}\n  replay: {replay}\n", file=sys.stderr)
 
 
-def _tell_progress(values: dict[str, Any], report: Report, runs: int, seconds: float) -> None:
+def _print_progress(values: dict[str, Any], report: Report, runs: int, seconds: float) -> None:
     if values["minutes"] is not None:
         done = min(1.0, seconds / (values["minutes"] * 60))
     else:

@@ -96,6 +96,11 @@ def exact_duration(value: float) -> str:
     return short if seconds(short) == value else f"{value:.15g}s"
 
 
+def counted(count: int, noun: str) -> str:
+    """Return "1 key" or "2 keys", for a noun with a regular plural."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
 def _plural_name(units: Mapping[str, float], unit: str) -> str:
     """Return the longest spelling of `unit`, which is its plural: "seconds" for "s"."""
     return max((name for name, value in units.items() if value == units[unit]), key=len)

@@ -49,3 +49,23 @@ def test_what_is_no_time(text: str) -> None:
 def test_what_is_shown_is_read_as_the_same(seconds: float) -> None:
     """Defaults are shown so in -help."""
     assert units.seconds(units.format_in_whole_unit(seconds)) == seconds
+
+
+@pytest.mark.parametrize(
+    ("moment", "text"),
+    [
+        (0, "1970-01-01T00:00:00Z"),
+        (951782399.9, "2000-02-28T23:59:59Z"),
+        (951782400, "2000-02-29T00:00:00Z"),
+        (1795381200, "2026-11-22T21:00:00Z"),
+    ],
+)
+def test_a_moment_is_in_utc_and_whole_seconds(moment, text):
+    """Leap days too."""
+    assert units.iso(moment) == text
+
+
+@given(st.floats(allow_nan=False, allow_infinity=False))
+def test_whatever_a_manifest_says_can_be_shown(moment):
+    """Backups are listed though one of them has a date that is none."""
+    assert "0001-01-01T00:00:00Z" <= units.iso(moment) <= "9999-12-31T23:59:59Z"

@@ -26,7 +26,7 @@ from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig
 from etcdmesos.client.repository import Selection, select
 from etcdmesos.errors import BadUsage
-from etcdmesos.units import iso_ms
+from etcdmesos.units import counted, iso_ms
 
 from . import target
 from .operations import backup_now
@@ -76,7 +76,7 @@ def backup(client: Client, values: Values, output: Output) -> None:
 
 
 def _list(client: Client, values: Values, output: Output) -> None:
-    """The backups, newest first."""
+    """Print the backups, newest first, and the periods that can be restored."""
     body = backups.list_backups(
         client.connection, target.repository_config(RepositoryConfig, client, values)
     )
@@ -92,49 +92,49 @@ def _list(client: Client, values: Values, output: Output) -> None:
 
 
 def _lines(body: Mapping[str, Any], width: int | None) -> list[Line]:
+    """Return the table of backups, followed by a line for each failed drill."""
     if not body["backups"]:
         return [Line(f"no backups at {body['target']} yet")]
-    rows = [_row(one) for one in body["backups"]]
+    rows = [_row(entry) for entry in body["backups"]]
     columns = COLUMNS
-    if any(one.get("recipients") for one in rows):
-        rows = [{**one, "encrypted": "yes" if one.get("recipients") else "no"} for one in rows]
+    if any(row.get("recipients") for row in rows):
+        rows = [{**row, "encrypted": "yes" if row.get("recipients") else "no"} for row in rows]
         columns = {**COLUMNS, "ENCRYPTED": "encrypted"}
     if len({row.get("framework") or "" for row in rows} - {""}) > 1:
         columns = {**columns, "FRAMEWORK": "framework"}
     head, *others = table(rows, columns, width).split("\n")
-    drills = (one["drill"] for one in body["backups"] if one.get("drill"))
-    failed = (f"{one['backup']} {one['failure']}" for one in drills if not one["passed"])
+    drills = (entry["drill"] for entry in body["backups"] if entry.get("drill"))
+    failed = (f"{drill['backup']} {drill['failure']}" for drill in drills if not drill["passed"])
     return [Line(head, BOLD), *map(Line, others), *(Line(text, RED) for text in failed)]
 
 
 def _row(backup: Mapping[str, Any]) -> dict[str, Any]:
-    """Schedulers of earlier versions send no `reason`, `undo` or `drill`."""
+    """Return a backup's table row.  Older schedulers send no `reason`, `undo` or `drill`."""
     return {
         **backup,
-        "whose": _whose(backup),
+        "whose": _member_cell(backup),
         "age": age(backup["taken_at"]),
         "why": ("UNDO: " if backup.get("undo") else "") + backup.get("reason", ""),
-        "drilled": _drilled(backup.get("drill")),
+        "drilled": _drill_cell(backup.get("drill")),
     }
 
 
-def _drilled(drill: Mapping[str, Any] | None) -> str:
+def _drill_cell(drill: Mapping[str, Any] | None) -> str:
     if drill is None:
         return ""
     return f"restored in {drill['seconds']:.1f} s" if drill["passed"] else "FAILED"
 
 
-def _whose(backup: Mapping[str, Any]) -> str:
+def _member_cell(backup: Mapping[str, Any]) -> str:
     if backup.get("leftover"):
         return f"{backup['member']} (former member)"
     return f"{backup['member']} (no quorum)" if backup["survivor"] else str(backup["member"])
 
 
 def _select(client: Client, values: Values, *, snapshot_alone: bool) -> Selection:
-    location, name = (
-        Location(target.repository_config(RepositoryConfig, client, values)),
-        values["backup"],
-    )
+    """Find the backup or the moment that the flags select."""
+    location = Location(target.repository_config(RepositoryConfig, client, values))
+    name = values["backup"]
     return select(client.connection, location, name, values["at"], snapshot_alone=snapshot_alone)
 
 
@@ -150,7 +150,7 @@ def _verify(client: Client, values: Values, output: Output) -> None:
         return
     if etcd:
         result = backups.verify_restore(selection, etcd)
-        body, text = asdict(result), _good(result)
+        body, text = asdict(result), _describe_drill(result)
     else:
         seconds, drill = backups.verify_snapshot(selection)
         tried = drill.result if drill else "was never restored: test it with verify -restore"
@@ -190,13 +190,13 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
     output.show({**_document(plan, rebuilt), "file": str(path)}, [Line(text)])
 
 
-def _good(found: Rehearsal) -> str:
-    compared = found.hash_compared or found.log_matches
+def _describe_drill(drill: Rehearsal) -> str:
+    compared = drill.hash_compared or drill.log_matches
     hashed = "matches the members' hash" if compared else "was not compared"
     return (
-        f"is good: {found.keys} keys at revision {found.revision}; fetched in "
-        f"{found.fetch_seconds:.1f} s, restored in {found.restore_seconds:.1f} s, served after "
-        f"another {found.start_seconds:.1f} s; its hash {hashed}"
+        f"is good: {counted(drill.keys, 'key')} at revision {drill.revision}; fetched in "
+        f"{drill.fetch_seconds:.1f} s, restored in {drill.restore_seconds:.1f} s, served after "
+        f"another {drill.start_seconds:.1f} s; its hash {hashed}"
     )
 
 

@@ -11,6 +11,7 @@ from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
 from etcdmesos.client.keys import KeyNames
+from etcdmesos.units import counted
 
 from . import target
 from .output import Line, Output
@@ -42,17 +43,18 @@ class ProgressPrinter:
         if time.monotonic() < self._next_at:
             return
         self._next_at = time.monotonic() + PROGRESS_SECONDS
-        self._output.note(f"{compared} keys so far, {written} of them put back")
+        self._output.note(f"{counted(compared, 'key')} compared so far, {written} put back")
 
 
 def keys_json(names: KeyNames) -> dict[str, Any]:
     return key_names_json(Names(names.count, list(names.first)))
 
 
-def named_keys(names: KeyNames, what: str, colour: str = YELLOW) -> Iterator[Line]:
+def named_keys(names: KeyNames, heading: str, colour: str = YELLOW) -> Iterator[Line]:
+    """Yield a heading with the number of keys, and then the first keys' names."""
     if not names.count:
         return
-    yield Line(f"{what}: {names.count}", colour)
+    yield Line(f"{heading}: {names.count}", colour)
     for key in names.first[:MAX_KEYS_PRINTED]:
         yield Line(f"  {key_text(key)}")
     if names.count > MAX_KEYS_PRINTED:

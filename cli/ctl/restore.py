@@ -21,6 +21,7 @@ from etcdmesos.client.keys import KeysConfig
 from etcdmesos.client.repository import report_moment
 from etcdmesos.client.restore import Restore, RestoreRequest
 from etcdmesos.errors import BadUsage
+from etcdmesos.units import counted
 
 from .confirmation import confirm, must_confirm
 from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
@@ -29,7 +30,7 @@ from .output import Line, Output, Values
 from .target import repository_config, with_advice
 
 SOURCES = (LATEST,)
-"""What the shell offers as the first word."""
+"""The values that shell completion offers for SOURCE."""
 FLAGS = (
     f.Flag("at", moments.moment, None, f"the moment to restore: {moments.FORMS}",
            unset="the snapshot, or the end of the change log for latest in a lost cluster",
@@ -213,11 +214,14 @@ def _document(result: RestoredKeys) -> dict[str, Any]:
 
 
 def _lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[Line]:
-    deleted, changed, new = result.created.count, result.overwritten.count, result.deleted.count
+    """Yield the summary of a key restore, or of its dry run."""
+    deleted = counted(result.created.count, "deleted key")
+    changed = counted(result.overwritten.count, "changed key")
     put = "would be put back" if dry_run else "put back"
-    yield Line(f"{put}: {deleted} keys that were deleted, {changed} that were changed")
-    if new:
-        yield Line(f"{'would be deleted' if dry_run else 'deleted'}: {new} newer keys")
+    yield Line(f"{put}: {deleted}, {changed}")
+    if result.deleted.count:
+        newer = counted(result.deleted.count, "newer key")
+        yield Line(f"{'would be deleted' if dry_run else 'deleted'}: {newer}")
     if result.newer:
         yield Line(f"newer keys that stay: {result.newer} (-delete-newer deletes them)")
     yield Line(f"unchanged: {result.unchanged}")

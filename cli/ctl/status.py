@@ -44,7 +44,7 @@ VOLUMES = {"MEMBER": "member", "HOST": "hostname", "SIZE": "size", "STATE": "sta
 
 
 def status(client: Client, values: Values, output: Output) -> None:
-    """The overview.  With -w, a terminal gets it again and again, and a pipe gets what changes."""
+    """Print the overview.  With -w, redraw it on a terminal, or print its changes to a pipe."""
 
     def lines(body: Status) -> list[Line]:
         return overview(body, datetime.now(UTC), output.width, verbose=values["verbose"])
@@ -59,8 +59,11 @@ def status(client: Client, values: Values, output: Output) -> None:
 
 
 def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
-    """Countdowns run while the status stays the same, and a stale verdict must not stay on the
-    screen."""
+    """Redraw the overview every second, until the user interrupts.
+
+    This polls, because countdowns advance while the status stays the same.  An error replaces the
+    overview, so that a stale verdict never stays on the screen.
+    """
     output.redraw(lines(client.get("status")))
     while True:
         time.sleep(AGAIN)
@@ -71,82 +74,90 @@ def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Outpu
 
 
 def _follow(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
-    known: set[str] = set()
+    """Print the overview once, and then each line that changes, with a timestamp."""
+    previous: set[str] = set()
     for message in client.connection.follow("status"):
         if message.kind == "cut":
             complain(f"{message.body}: trying again")
             continue
         now = datetime.now(UTC)
         current = {without_seconds(line.text): line for line in changes(message.body, now)}
-        new = (line for text, line in current.items() if text not in known)
+        new = (line for text, line in current.items() if text not in previous)
         stamped = (Line(f"{now.isoformat(timespec='seconds')} {x.text}", x.colour) for x in new)
-        output.follow(message.body, stamped if known else [*lines(message.body), Line()])
-        known = set(current)
+        output.follow(message.body, stamped if previous else [*lines(message.body), Line()])
+        previous = set(current)
 
 
 def members(client: Client, _values: Values, output: Output) -> None:
-    """The members, one line each."""
-    told = client.get("status")
+    """Print one line for each member."""
+    body = client.get("status")
     output.show(
-        {"members": told["members"]}, member_table(told, ADDRESSES, datetime.now(UTC), output.width)
+        {"members": body["members"]}, member_table(body, ADDRESSES, datetime.now(UTC), output.width)
     )
 
 
 def volumes(client: Client, _values: Values, output: Output) -> None:
-    """The persistent volumes, one line each."""
-    told = client.get("status").get("volumes", [])
-    lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
-    if told:
-        rows = [{**one, "size": size(one["size"] << 20), "state": _state(one)} for one in told]
-        head, *others = table(rows, VOLUMES, output.width).split("\n")
-        lines = [Line(head, BOLD), *map(Line, others)]
-    output.show({"volumes": told}, lines)
+    """Print one line for each persistent volume."""
+    document = client.get("status")
+    entries = document.get("volumes", [])
+    if entries:
+        rows = [
+            {**volume, "size": size(volume["size"] << 20), "state": _volume_state(volume)}
+            for volume in entries
+        ]
+        head, *body = table(rows, VOLUMES, output.width).split("\n")
+        lines = [Line(head, BOLD), *map(Line, body)]
+    elif document.get("knows_cluster", True):
+        lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
+    else:
+        lines = [Line("the volumes are unknown: the scheduler has no current record; see status")]
+    output.show({"volumes": entries}, lines)
 
 
-def _state(volume: Mapping[str, Any]) -> str:
+def _volume_state(volume: Mapping[str, Any]) -> str:
     until = volume.get("until")
     return f"{volume['state']} until {until}" if until else str(volume["state"])
 
 
 def endpoints(client: Client, _values: Values, output: Output) -> None:
-    """Where clients are served, for ETCDCTL_ENDPOINTS."""
-    found = client.status().endpoints()
-    output.show({"endpoints": found}, [Line(",".join(found))])
+    """Print the client URLs in the format of ETCDCTL_ENDPOINTS."""
+    urls = client.status().endpoints()
+    output.show({"endpoints": urls}, [Line(",".join(urls))])
 
 
 def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """What happened, oldest first; with -f also what happens from now on."""
-    wanted = _wanted(values)
+    """Print the cluster's events, oldest first.  With -f, keep printing new ones."""
+    matches = _event_filter(values)
     if not values["follow"]:
-        found = [event for event in client.get("events")["events"] if wanted(event)]
-        output.show({"events": found}, map(event_line, found))
+        matching = [event for event in client.get("events")["events"] if matches(event)]
+        output.show({"events": matching}, map(event_line, matching))
         return
     for message in client.connection.follow("event"):
         if message.kind == "cut":
             complain(f"{message.body}: trying again")
-        elif wanted(message.body):
+        elif matches(message.body):
             output.follow(message.body, [event_line(message.body)])
 
 
-def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
-    """Whether an event is one of those that were asked for."""
-    # Its tasks are called etcd-1-1 and so on.
+def _event_filter(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
+    """Return a function that tests an event against -since, -type and -member."""
+    # etcd-1 must match the names of its tasks, such as etcd-1-1, but not etcd-10.
     member = re.compile(rf"(?<![\w-]){re.escape(values['member'])}(?![0-9])")
 
-    def wanted(event: Mapping[str, Any]) -> bool:
+    def matches(event: Mapping[str, Any]) -> bool:
         last_time = event.get("last_time", event["time"])
-        late = datetime.fromisoformat(last_time).timestamp() >= (values["since"] or 0)
+        is_recent = datetime.fromisoformat(last_time).timestamp() >= (values["since"] or 0)
         return (
-            late
+            is_recent
             and values["type"] in ("", event["kind"])
             and (not values["member"] or member.search(event["text"]) is not None)
         )
 
-    return wanted
+    return matches
 
 
 def event_line(event: Mapping[str, Any]) -> Line:
-    """Time, kind and text, with a mark if it is a warning."""
+    """Format an event's time, kind and text, with "!" for a warning."""
     mark = "!" if event["warning"] else " "
     text = f"{event['time']} {mark} {event['kind']:<12} {text_with_count(event)}"
     return Line(text, YELLOW if event["warning"] else "")
@@ -158,52 +169,63 @@ AGAIN = 1.0
 
 
 def logs(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """The last lines of both; with -f also what they write from now on."""
-    read = {of: _Log(client, values["name"], of, values["before"]) for of in WRITERS}
-    # Without its executor's there is nothing: that one says why.
-    told = {"executor": read["executor"].more()}
+    """Print the last lines of a member's executor and etcd logs.  With -f, keep following them."""
+    readers = {
+        program: _LogReader(client, values["name"], program, values["before"])
+        for program in WRITERS
+    }
+    # Every task has an executor log, so a failure to read that one ends the command.
+    new_lines = {"executor": readers["executor"].read_new()}
     try:
-        told["etcd"] = read["etcd"].more()
+        new_lines["etcd"] = readers["etcd"].read_new()
     except Refused:
-        told["etcd"] = []  # it never ran
+        new_lines["etcd"] = []  # etcd has never run
     if not values["follow"]:
-        output.show(told, [Line(f"{of:<8} {line}") for of in WRITERS for line in told[of]])
+        output.show(
+            new_lines,
+            [Line(f"{program:<8} {line}") for program in WRITERS for line in new_lines[program]],
+        )
         return
     while True:
-        for of, lines in told.items():
+        for program, lines in new_lines.items():
             for line in lines:
-                output.follow({"of": of, "line": line}, [Line(f"{of:<8} {line}")])
+                output.follow({"of": program, "line": line}, [Line(f"{program:<8} {line}")])
         time.sleep(AGAIN)
-        told = {of: _tried(read[of]) for of in WRITERS}
+        new_lines = {program: _poll_log(readers[program]) for program in WRITERS}
 
 
-def _tried(log: _Log) -> list[str]:
-    """The member may be between two tasks, and its scheduler between two processes."""
+def _poll_log(log: _LogReader) -> list[str]:
+    """Return a log's new lines, or none after an error.  A repeated error is printed once.
+
+    Errors are expected while the member restarts or the scheduler fails over.
+    """
     try:
-        return log.more()
+        return log.read_new()
     except (NoAnswer, Refused) as error:
-        if str(error) != log.trouble:
-            log.trouble = str(error)
+        if str(error) != log.last_error:
+            log.last_error = str(error)
             complain(f"{error}: trying again")
         return []
 
 
-class _Log:
-    def __init__(self, client: Client, member: str, of: str, before: bool) -> None:
-        self._client = client
-        self._asked = {"member": member, "of": of, "before": str(before).lower()}
-        self._task = ""
-        self.trouble = ""
+class _LogReader:
+    """Reads one of a member's logs through the scheduler, and remembers the offset."""
 
-    def more(self) -> list[str]:
-        """What was written since the last time.  Raises NoAnswer, and Refused."""
-        told = self._client.get(f"logs?{urlencode(self._asked)}", with_token=True)
-        if self._task not in ("", told["task"]):  # the member goes on in another one
-            self._asked.pop("offset")
+    def __init__(self, client: Client, member: str, program: str, before: bool) -> None:
+        self._client = client
+        self._query = {"member": member, "of": program, "before": str(before).lower()}
+        self._task = ""
+        self.last_error = ""
+
+    def read_new(self) -> list[str]:
+        """Return the lines written since the last call.  Raises NoAnswer or Refused."""
+        response = self._client.get(f"logs?{urlencode(self._query)}", with_token=True)
+        if self._task not in ("", response["task"]):  # the member has a new task
+            self._query.pop("offset")
             self._task = ""
-            return self.more()
-        self._task, self._asked["offset"] = told["task"], str(told["end"])
-        return str(told["text"]).splitlines()
+            return self.read_new()
+        self._task, self._query["offset"] = response["task"], str(response["end"])
+        return str(response["text"]).splitlines()
 
 
 # etcd-mesos-ctl report: one file with all that helps to understand a cluster, without a secret.
@@ -211,24 +233,25 @@ class _Log:
 
 HIDDEN = "***"
 _SECRETS = (
-    # By design none of these is in what is packed; but members' logs quote others.
+    # etcd-mesos logs no secrets itself, but the members' logs quote other programs.
     re.compile(r"(?<=://)[^/\s@\"']+(?=@)"),
     re.compile(r"(?<=[Bb]earer )[\w.~+/=-]+"),
     re.compile(r"(?<=[Pp]assword[=:])[^\s&,;\"']+|(?<=[Pp]assword\":\")[^\"]+"),
-    # etcd names its users' tokens: one that it refused, and one it gave when that took it long.
+    # etcd logs a user's token when it rejects the token, or is slow to issue it.
     re.compile(r"(?<=\"token\":\")[^\"]+|(?<=simple_token:)[\w.-]+|(?<=invalid auth token: )\S+"),
     re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.S),
 )
 
 
 def report(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """Write it, and say what is in it.  Raises EtcdMesosError."""
+    """Write the report's archive, and print what it contains.  Raises EtcdMesosError."""
     status = client.get("status")
     now = datetime.now(UTC)
     name = f"etcd-mesos-report-{status['cluster_name']}-{now:%Y%m%dT%H%M%SZ}"
     path = Path(values["file"] or f"{name}.tar.gz")
-    packed, missing = dict[str, str](), list[str]()
-    for file, read in _contents(client, status):
+    packed: dict[str, str] = {}
+    missing: list[str] = []
+    for file, read in _report_files(client, status):
         try:
             packed[file] = without_secrets(read())
         except (NoAnswer, Refused) as error:
@@ -236,53 +259,58 @@ def report(client: Client, values: Mapping[str, Any], output: Output) -> None:
     if missing:
         packed["missing.txt"] = "".join(f"{line}\n" for line in missing)
     try:
-        with path.open("xb") as made:
+        with path.open("xb") as archive_file:
             path.chmod(0o600)
-            made.write(_archive(name, packed, now))
+            archive_file.write(_archive(name, packed, now))
     except OSError as error:
         raise BadUsage(f"{path}: {error.strerror}") from None
     lines = [f"{path} has {', '.join(packed)}", *(f"not in it: {line}" for line in missing)]
     output.show({"file": str(path), "packed": list(packed), "missing": missing}, map(Line, lines))
 
 
-def _contents(client: Client, status: Mapping[str, Any]) -> Iterator[tuple[str, Callable[[], str]]]:
-    """Each file's name, and what reads it, which raises NoAnswer and Refused."""
+def _report_files(
+    client: Client, status: Mapping[str, Any]
+) -> Iterator[tuple[str, Callable[[], str]]]:
+    """Yield each file's name, and a function that reads it or raises NoAnswer or Refused."""
 
-    def answer(path: str) -> str:
-        return _document(client.get(path, with_token=True))
+    def read_json(path: str) -> str:
+        return _json_text(client.get(path, with_token=True))
 
-    def log(member: str, of: str) -> str:
-        query = urlencode({"member": member, "of": of})
+    def read_log(member: str, program: str) -> str:
+        query = urlencode({"member": member, "of": program})
         return str(client.get(f"logs?{query}", with_token=True)["text"])
 
     programs = {"etcd-mesos-ctl": VERSION, "python": platform.python_version()}
-    yield "versions.json", partial(_document, {**programs, "platform": platform.platform()})
-    yield "status.json", partial(_document, status)
+    yield "versions.json", partial(_json_text, {**programs, "platform": platform.platform()})
+    yield "status.json", partial(_json_text, status)
     yield "metrics.txt", client.connection.metrics
     for path in ("events", "incidents", "backups", "record", "measurements"):
-        yield f"{path}.json", partial(answer, path)
+        yield f"{path}.json", partial(read_json, path)
     for member in status["members"]:
-        for of in WRITERS:
-            yield f"logs/{member['name']}.{of}.log", partial(log, member["name"], of)
+        for program in WRITERS:
+            yield f"logs/{member['name']}.{program}.log", partial(read_log, member["name"], program)
 
 
-def _document(told: Any) -> str:
-    return json.dumps(told, indent=2) + "\n"
+def _json_text(value: Any) -> str:
+    return json.dumps(value, indent=2) + "\n"
 
 
 def without_secrets(text: str) -> str:
-    """`text` with three stars for whatever looks like a password, a token or a private key."""
+    """Replace everything that looks like a password, a token or a private key with `***`."""
     for secret in _SECRETS:
         text = secret.sub(HIDDEN, text)
     return text
 
 
 def _archive(folder: str, files: Mapping[str, str], now: datetime) -> bytes:
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w:gz") as archive:
+    """Return a .tar.gz archive that has `files` in `folder`."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
         for name, text in files.items():
             data = text.encode(errors="replace")
             entry = tarfile.TarInfo(f"{folder}/{name}")
-            entry.size, entry.mtime, entry.mode = len(data), int(now.timestamp()), 0o600
+            entry.size = len(data)
+            entry.mtime = int(now.timestamp())
+            entry.mode = 0o600
             archive.addfile(entry, io.BytesIO(data))
-    return made.getvalue()
+    return buffer.getvalue()

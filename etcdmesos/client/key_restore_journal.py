@@ -18,6 +18,7 @@ from etcdmesos.client.operation import poll_order
 from etcdmesos.client.outcomes import backed_up
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
+from etcdmesos.units import counted
 
 STARTS_WITHIN = 120.0
 """Seconds to wait for a backup to start.  The scheduler limits the time of one in progress."""
@@ -78,7 +79,7 @@ class Journal:
     def finish(self, changes: KeyChanges) -> None:
         """Add the result to the history."""
         put = changes.created.count + changes.overwritten.count
-        self._report(result=f"{put} keys put back, {changes.deleted.count} deleted")
+        self._report(result=f"{counted(put, 'key')} put back, {changes.deleted.count} deleted")
 
     def _back_up(self, revision: int) -> None:
         if self._without_backup:

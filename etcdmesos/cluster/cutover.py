@@ -12,18 +12,19 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.queries.kept_data import data_location
 from etcdmesos.cluster.queries.members import last_report
 from etcdmesos.cluster.state.corruption import ComparisonView
 from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, MembershipView
 from etcdmesos.cluster.state.placement import AddAttempts
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import Member, Record
 
 
-def describe_data_locations(members: Iterable[Member]) -> tuple[str, ...]:
+def describe_data_locations(record: Record, members: Iterable[Member]) -> tuple[str, ...]:
     """Return a phrase such as "etcd-1 on HOST in SANDBOX" for each member that has data."""
     return tuple(
-        f"{m.name} on {m.hostname} in {m.sandbox or 'an unknown sandbox'}"
+        f"{m.name} on {m.hostname} in {data_location(record, m) or 'an unknown sandbox'}"
         for m in members
         if m.tasks and not m.data_gone
     )

@@ -647,6 +647,7 @@ class Code(enum.Enum):
         "one by one, without compacting history"
     )
     DEFRAG_ADVISED = (
+        "[defragmentation must wait ({blocker}); then ]"
         "run etcd-mesos-ctl defrag to free space and disarm the alarm[ (last attempt: {because})]"
     )
     DEFRAG_BEGUN = "freeing space: {members} will be defragmented, one after the other"
@@ -781,7 +782,7 @@ class Code(enum.Enum):
         "after a restore"
     )
     RESTORING_SOON = "about to restore the cluster from a backup"
-    DATA_LEFT_BEHIND = "copy the members' data now, before Mesos deletes it: {places}"
+    DATA_LEFT_BEHIND = "copy the members' data now, before it is deleted: {places}"
     DATA_GONE = "the data of {members} was not found"
     LOOKING_FOR_DATA = "looking again for the data of {members}"
     DATA_MAY_TURN_UP = (

@@ -1,4 +1,4 @@
-"""Incidents give their true cause, and a defragmentation reports true amounts."""
+"""Messages give the true cause and amounts, and advice that works."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ import re
 
 import pytest
 
+from etcdmesos.cluster.status.verdict import verdict
+from etcdmesos.cluster.status.why import why
 from tests.cluster.stage_history import StageWithHistory
+from tests.cluster.test_report import staged
 from tests.cluster.test_scripts import opening
 
 RESTARTING = "given healthy\nrunning etcd-2 sandbox=/b\nrestart etcd-2\nkilled etcd-2"
@@ -56,3 +59,21 @@ def test_a_database_that_grew_has_freed_nothing() -> None:
         "etcd-1 freed 7.0 MiB: its database went from 8.0 MiB to 1.0 MiB",
         "defragmentation freed 7.0 MiB in total",
     ]
+
+
+@pytest.mark.parametrize(("third_member", "must_wait"), [("etcd-3", False), ("", True)])
+def test_nospace_advice_says_when_defrag_would_be_refused(third_member, must_wait):
+    text = why(*staged(f"given healthy\netcd etcd-1 etcd-2 {third_member} nospace=etcd-1\ntick 12"))
+    assert "run etcd-mesos-ctl defrag" in text
+    assert ("defragmentation must wait (not all 3 members serve" in text) == must_wait
+
+
+def test_the_verdict_explains_a_recent_write_when_no_member_is_up():
+    assert verdict(*staged("given healthy\netcd\ntick 6"))["text"] == (
+        "Clients can write: a recent test write succeeded, but too few members are up."
+    )
+
+
+def test_data_on_a_volume_is_located_by_the_volume():
+    story = "given healthy role=etcd volume=4000\nfailed etcd-1 etcd-2 etcd-3\netcd\ntick 400"
+    assert "etcd-1 on host-a in the volume etcd-1.fw-1;" in why(*staged(story))

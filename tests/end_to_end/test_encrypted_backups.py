@@ -94,8 +94,8 @@ def _read_by_ctl(here: Cluster, stored: Path, snapshot: bytes) -> None:
         (("backup", "verify"), "is complete and undamaged"),
         (("backup", "verify", "-restore", f"-etcd-bin={binary(VERSION)}"), "is good: 20 keys"),
         (("backup", "fetch", f"-to={folder}/fetched.db"), "fetched.db"),
-        (("restore", "-prefix=key-7"), "put back: 1 keys"),
-        (("restore", f"file://{stored}", "-prefix=key-7"), "put back: 1 keys"),
+        (("restore", "-prefix=key-7"), "put back: 1 deleted key,"),
+        (("restore", f"file://{stored}", "-prefix=key-7"), "put back: 1 deleted key,"),
     ):
         if words[0] == "restore":
             call(url, "/v3/kv/deleterange", {"key": coded("key-7")})

@@ -26,7 +26,7 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         said = here.ctl("restore", "-prefix=key-3")
         before = here.backups()["newest"]["name"]
         assert f"backup {before} has the keys" in said
-        until(lambda: "1 keys put back, 0 deleted" in here.ctl("events"), "the history has it")
+        until(lambda: "1 key put back, 0 deleted" in here.ctl("events"), "the history has it")
         assert "requested restore-keys (prefix key-3, source latest" in here.ctl("events")
 
         # `latest` still means the backup from before the mistake.

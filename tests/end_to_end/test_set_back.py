@@ -42,7 +42,7 @@ def test_deleted_keys_come_back(tmp_path: Path) -> None:
             delete_half(through)
             [folder] = (tmp_path / "backups").iterdir()
             said = here.ctl("restore", f"file://{folder}/latest", "-prefix=/orders/0")
-            assert f"put back: {COUNT // 2} keys that were deleted, 0 that were changed" in said
+            assert f"put back: {COUNT // 2} deleted keys, 0 changed keys" in said
             assert count(through) == COUNT
             events = until(lambda: all_seen(seen), "the watch has seen all of them come back")
             assert events == (COUNT // 2, COUNT // 2)

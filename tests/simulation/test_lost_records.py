@@ -9,6 +9,7 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
+from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults.masters import MasterFailsOver
 from etcdmesos.simulation.faults.records import RecordRolledBack
@@ -47,6 +48,21 @@ def test_members_restart_from_their_volumes(options: dict[str, Any]) -> None:
     assert_restarted_with_every_write(world)
     assert [m.number for m in durable(world).members] == [*range(1, world.options.cluster_size + 1)]
     uninstall(world)
+
+
+def test_volumes_are_listed_before_and_during_the_rebuild() -> None:
+    def listed() -> list[tuple[str, str]]:
+        rows = stats(world.scheduler.model, world.scheduler.now)["volumes"]
+        return sorted((row["member"], row["state"]) for row in rows)
+
+    kept = [("etcd-1", "kept"), ("etcd-2", "kept"), ("etcd-3", "kept")]
+    world = only_the_volumes_are_left()
+    world.restart_schedulers()
+    world.run(60.0)
+    assert listed() == kept
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    reach(world, lambda: world.scheduler.model and world.scheduler.model.record.leftovers)
+    assert listed() == kept
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])

@@ -222,7 +222,7 @@ def test_a_server_that_cannot_be_fetched_fails_only_in_ci(tmp_path, ci, summary)
     (tmp_path / ".cache/etcd/3.5.30").mkdir(parents=True)
     (tmp_path / ".cache/etcd/3.5.30/etcd").touch()
     tests = """
-from tests import real_etcd, real_zookeeper
+from tests.support import real_etcd, real_zookeeper
 
 @pytest.mark.parametrize("version", real_etcd.VERSIONS)
 def test_etcd(version):

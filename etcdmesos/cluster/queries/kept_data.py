@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.leftovers import is_running
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member, Record
 
 
 def kept_data_hosts(model: Model) -> dict[str, str]:
@@ -72,3 +73,10 @@ def returned_data(model: Model, now: float) -> tuple[str, ...]:
         return tuple(sorted(model.restore_view.earlier_members))
     intact = {member.name for member in model.record.lost_members if not member.data_gone}
     return tuple(name for name in blocking_placement(model, now) if name in intact)
+
+
+def data_location(record: Record, member: Member) -> str:
+    """Return the volume or the sandbox that holds the data of `member`, or "" if unknown."""
+    if member.volume:  # the sandbox has only a link, which stops working when the task exits
+        return f"the volume {record.claim_of(member.name).volume_id}"
+    return member.sandbox

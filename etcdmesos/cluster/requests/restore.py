@@ -325,5 +325,5 @@ def _restore_steps(model: Model) -> list[str]:
         f"3. it restores the backup as a new cluster, with a new cluster ID and {numbering}",
         "4. the scheduler verifies that the new cluster commits writes",
         "5. the other members join it as learners",
-        *map(str, data_left_behind_reasons(model.record.members)),
+        *map(str, data_left_behind_reasons(model.record)),
     ]

@@ -107,5 +107,5 @@ def _rollback_history_entry(
 def _former_data_locations(model: Model, seed: Member) -> tuple[str, ...]:
     """Return where each member of the old cluster has its data, starting with the seed."""
     return describe_data_locations(
-        (seed, *(m for m in model.record.members if m.name != seed.name))
+        model.record, (seed, *(m for m in model.record.members if m.name != seed.name))
     )

@@ -246,7 +246,7 @@ findings:
   nospace:
     reasons: alarm_nospace
     means: The database has reached etcd's quota, so writes are refused
-    do: Run `etcd-mesos-ctl defrag`; see [the quota](reference/etcd.md#the-quota)
+    do: Run `etcd-mesos-ctl defrag`; see [the quota](reference/etcd.md#the-quota).  All members must be up
   corrupt:
     reasons: alarm_corrupt, member_corrupt, no_majority_agrees, waiting_for_equal_data
     means: A member's data differs from that of the others, or etcd has raised CORRUPT

@@ -7,18 +7,23 @@ from typing import Any
 
 from etcdmesos.cluster.defrag.running import current_defrag_member, current_defrag_step
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import DefragmentMember
 from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.units import iso
 
 
-def nospace_remedy(model: Model) -> Reason:
+def nospace_remedy(model: Model, now: float) -> Reason:
     """Return the defragmentation step in progress, or else advice on the NOSPACE alarm."""
+    if step := current_defrag_step(model):
+        return step
+    blocker = gate.blocker(model, DefragmentMember(), now)
     run = model.defrag
     last_failure: tuple[Reason, ...] = ()
     if run is not None and run.failed and run.outcome is not None:
         last_failure = (run.outcome,)
-    return current_defrag_step(model) or Reason(Code.DEFRAG_ADVISED, because=last_failure)
+    return Reason(Code.DEFRAG_ADVISED, blocker=(blocker,) if blocker else (), because=last_failure)
 
 
 def defrag_stats(model: Model) -> dict[str, Any] | None:

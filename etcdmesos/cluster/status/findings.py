@@ -145,7 +145,7 @@ def findings(
         *_learner_findings(model, now),
         *_closure_findings(model, now),
         *_corruption_findings(model),
-        *_alarm_findings(model, health),
+        *_alarm_findings(model, health, now),
         *_findings_by_member(FindingKind.NEAR_QUOTA, quota_warnings(model, health, now)),
         *_findings_by_member(FindingKind.RESEED_SPACE, reseed_space_warnings(model, now)),
         *_raft_progress_findings(model, health, now),
@@ -343,7 +343,7 @@ _ALARM_FINDINGS = {
 }
 
 
-def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
+def _alarm_findings(model: Model, health: Assessment, now: float) -> Iterator[Finding]:
     """Yield a finding for each NOSPACE or CORRUPT alarm, except the one that `close` raises."""
     name_by_id = {member.id: member.name for member in model.record.members if member.id}
     attributed_kinds = {
@@ -368,7 +368,7 @@ def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
             display_name = "a member" if is_nospace else ""
         else:
             display_name = f"former member {alarm.member_id}"
-        next_action = nospace_remedy(model) if is_nospace else corrupt_alarm_next_step(model)
+        next_action = nospace_remedy(model, now) if is_nospace else corrupt_alarm_next_step(model)
         yield _finding(kind, Reason(code, member=display_name, remedy=(next_action,)), name)
 
 

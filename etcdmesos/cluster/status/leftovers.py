@@ -10,7 +10,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.cluster.queries.copies import backup_of
-from etcdmesos.cluster.queries.kept_data import blocking_placement, kept_data_hosts, returned_data
+from etcdmesos.cluster.queries.kept_data import (
+    blocking_placement,
+    data_location,
+    kept_data_hosts,
+    returned_data,
+)
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of, view_of
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.reason import Code, Reason
@@ -79,8 +84,9 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
     """Describe the state of a former member's kept data, and which lost writes it has."""
     member = leftover.member
     details = {"member": member.name, "hostname": member.hostname, "until": _expiry_time(leftover)}
+    location = data_location(model.record, member)
     if leftover.removed_as_corrupt:
-        return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **details)
+        return Reason(Code.CORRUPT_DATA_KEPT, path=location, **details)
     if member.data_gone and not leftover.backup:
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
     data_was_read = bool(leftover.revision)
@@ -90,9 +96,7 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
             return Reason(Code.WRITES_MAY_BE_LOST, **details)
         return Reason(Code.WRITES_LOST, count=writes, **details)
     if leftover.failure:
-        return Reason(
-            Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=member.sandbox, **details
-        )
+        return Reason(Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=location, **details)
     if is_running(model, leftover):
         return Reason(Code.LEFTOVER_RETURNED, **details)
     if leftover.returned:

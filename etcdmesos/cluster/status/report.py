@@ -11,15 +11,12 @@ from typing import Any
 from etcdmesos.cluster.membership.client_drain import is_draining
 from etcdmesos.cluster.queries.alarms import alarm_kinds
 from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
-from etcdmesos.cluster.queries.kept_data import kept_data_hosts
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.queries.readiness import knows_cluster
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import join_reasons
-from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.status import backups, leftovers, progress, reseed
@@ -31,6 +28,7 @@ from etcdmesos.cluster.status.migration import external_member_stats
 from etcdmesos.cluster.status.progress import progress_of
 from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.cluster.status.restore import restore_stats
+from etcdmesos.cluster.status.volumes import volumes
 from etcdmesos.cluster.status.why import describe_standby, reasons, why
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
@@ -110,42 +108,6 @@ def members(model: Model, now: float) -> list[dict[str, Any]]:
     return [
         _member_json(model, member, state, now)
         for member in (record.members if active_restore(model) is None else record.lost_members)
-    ]
-
-
-def volumes(model: Model, now: float) -> list[dict[str, Any]]:
-    """Return the field `volumes` of /stats: the volumes of current and former members."""
-    record = model.record
-    kept_hosts = kept_data_hosts(model)
-    # A row has the member's name, its host, the volume's size in MiB, and the volume's state.  The
-    # size is 0 if the member keeps its data in the sandbox.
-    rows = [
-        (
-            member.name,
-            member.hostname,
-            member.volume,
-            "member is dead" if model.has_exited(member) else "in use",
-        )
-        for member in record.members
-    ]
-    rows += [
-        (member.name, member.hostname, member.volume, "kept") for member in record.lost_members
-    ]
-    for volume in record.volumes_left:
-        is_kept = volume.member in kept_hosts and not gate.allows(model, DestroyVolume(volume), now)
-        rows.append(
-            (volume.member, volume.hostname, volume.size, "kept" if is_kept else "to be destroyed")
-        )
-    return [
-        {
-            "member": name,
-            "hostname": hostname,
-            "size": round(size),
-            "state": state,
-            "until": leftovers.kept_until(model, name, now) if state == "kept" else "",
-        }
-        for name, hostname, size, state in rows
-        if size
     ]
 
 

@@ -25,7 +25,7 @@ from etcdmesos.cluster.safety.origin import unchecked_flag_blocker
 from etcdmesos.cluster.snapshot_download import backup_command_in_progress
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.cluster.state.restore import (
     CLOSED,
@@ -195,18 +195,13 @@ def _describe_restore_data(restore: CompletedRestore) -> str:
     return "  ".join(sentences)
 
 
-def _data_locations(members: tuple[Member, ...]) -> str:
-    """List the sandboxes that have the data of `members` until Mesos deletes them."""
-    return "; ".join(describe_data_locations(members))
-
-
-def data_left_behind_reasons(members: tuple[Member, ...]) -> tuple[Reason, ...]:
+def data_left_behind_reasons(record: Record) -> tuple[Reason, ...]:
     """Return a warning that says where the dead members' data is, or () if they have none.
 
     The operator must copy it soon.  The fuller an agent's disk, the sooner the agent deletes old
     sandboxes, possibly within a minute.
     """
-    locations = _data_locations(members)
+    locations = "; ".join(describe_data_locations(record, record.members))
     return (Reason(Code.DATA_LEFT_BEHIND, places=locations),) if locations else ()
 
 

@@ -15,14 +15,14 @@ from etcdmesos.cluster.health.availability import (
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.members import refuses_status, silent_for
-from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.cause import cause
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, verdict_label
 from etcdmesos.cluster.status.performance import describe_slowness
-from etcdmesos.units import iso, iso_ms
+from etcdmesos.units import counted, iso, iso_ms
 
 
 def verdict(model: Model, now: float) -> dict[str, Any]:
@@ -71,8 +71,11 @@ def _verdict_explanation(model: Model, now: float) -> str:
     if current.state is State.AT_RISK:
         size = max(len(all_voters), model.record.target_size)
         slowness = describe_slowness(model, now)
+        if not has_quorum(up_count, len(all_voters)):
+            # The probes contradict the test write, so a count of members would only confuse.
+            return f"a recent test write succeeded, but {slowness or 'too few members are up'}"
         return f"{up_count} of {size} members up" + (f", but {slowness}" if slowness else "")
-    return "1 member up" if up_count == 1 else f"{up_count} members up"
+    return f"{counted(up_count, 'member')} up"
 
 
 def _why_down(model: Model, now: float) -> str:

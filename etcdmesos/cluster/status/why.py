@@ -99,7 +99,7 @@ def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
     if is_standby and store.reason:
         yield Reason(Code.RECORD_UNAVAILABLE, said=store.reason)
     if blocker is not None and blocker.code is Code.FRAMEWORK_REMOVED:
-        yield from data_left_behind_reasons(model.record.members)
+        yield from data_left_behind_reasons(model.record)
 
 
 def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
@@ -392,7 +392,7 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
             yield blocker
         yield from _resource_shortage_reasons(model)
     yield from stray_kill_blockers(model, now)
-    yield from data_left_behind_reasons(model.record.members)
+    yield from data_left_behind_reasons(model.record)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)
     yield from (

@@ -287,6 +287,19 @@ def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
 
 
 @needs_browser
+@pytest.mark.parametrize(("before", "duration"), [("healthy", "for 2 h"), ("down", "for 1 h")])
+def test_a_failover_does_not_reset_the_duration_of_the_verdict(window, before, duration):
+    def fail_over(page):
+        page.move_to_the_present()
+        page.became(7210, before)
+        page.became(3610, "healthy")
+        page.became(0, "healthy")  # the new scheduler's first verdict
+
+    with opened(window, "given healthy", prepare=fail_over):
+        window.wait(SHOWN.format("state"), duration)
+
+
+@needs_browser
 def test_the_leaders_bar_ends_when_there_is_no_known_leader(window):
     """It does not start again when the cluster recovers."""
     with opened(window, "given healthy", prepare=outage):

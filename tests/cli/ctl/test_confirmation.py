@@ -102,7 +102,7 @@ def test_a_command_that_cannot_run_fails_without_a_question():
 @pytest.mark.parametrize(
     ("command", "counted"),
     [
-        ("restore file://{} -prefix=/", "1 that were changed"),
+        ("restore file://{} -prefix=/", "1 changed key"),
         ("lost-writes old -snapshot={} -put-back -all -overwrite", "to overwrite: 1"),
     ],
 )

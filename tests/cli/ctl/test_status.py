@@ -67,6 +67,11 @@ def said(capsys, story, *arguments):
     return capsys.readouterr().out
 
 
+def test_volumes_are_reported_as_unknown_without_a_record(capsys):
+    assert said(capsys, "start\nrecord none", "volumes").startswith("the volumes are unknown")
+    assert said(capsys, HEALTHY, "volumes").startswith("no persistent volumes")
+
+
 def on_a_terminal(*arguments, columns=80, **environment):
     """What the program writes there."""
     ours, theirs = pty.openpty()

@@ -1,6 +1,7 @@
 // The top and the bottom of the page: the verdict, what needs attention, and the key figures.
 import { acknowledge, remedies, remedy } from "./actions.js";
 import { h } from "./dom.js";
+import { availability } from "./spans.js";
 import { urgency, verdictOf } from "./verdict.js";
 import { capital, counted, duration, moment, sentence, since } from "./words.js";
 
@@ -32,8 +33,16 @@ export function state(view, redraw) {
       status.next && h("p", { class: "next" }, h("strong", {}, "Next: "), sentence(status.next.text), " ", countdown(status.next.at, now)),
       status.next?.details.map((text) => h("p", { class: "quiet" }, sentence(text))),
       remedies(view, redraw)),
-    verdict.since !== "" && h("p", { class: "lasting" }, h("strong", {}, `for ${since(verdict.since, now)}`), ` since ${moment(verdict.since, now)} UTC`),
+    verdict.since !== "" && lasting(view, verdict),
   ];
+}
+
+/** How long the verdict has applied.  Only the history knows the time before a scheduler failover. */
+function lasting(view, verdict) {
+  const span = availability(view).at(-1);
+  const beganEarlier = span?.state === verdict.state && span.from < Date.parse(verdict.since);
+  const began = beganEarlier ? new Date(span.from).toISOString() : verdict.since;
+  return h("p", { class: "lasting" }, h("strong", {}, `for ${since(began, view.now)}`), ` since ${moment(began, view.now)} UTC`);
 }
 
 function countdown(at, now) {

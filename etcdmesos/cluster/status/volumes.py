@@ -1,0 +1,61 @@
+"""Lists the cluster's persistent volumes for the admin API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from etcdmesos.cluster.queries.kept_data import kept_data_hosts
+from etcdmesos.cluster.queries.new_cluster import earlier_claims
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import DestroyVolume
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.status.leftovers import kept_until
+
+
+def volumes(model: Model, now: float) -> list[dict[str, Any]]:
+    """Return the field `volumes` of /stats: the volumes of current and former members."""
+    # The size is 0 for a member that keeps its data in the sandbox.
+    recorded = [row for row in _recorded_volumes(model, now) if row["size"]]
+    return recorded or list(_volumes_of_lost_record(model))
+
+
+def _recorded_volumes(model: Model, now: float) -> Iterator[dict[str, Any]]:
+    """Yield a row for each current or former member in the record."""
+    record = model.record
+    for member in record.members:
+        state = "member is dead" if model.has_exited(member) else "in use"
+        yield _row(member.name, member.hostname, member.volume, state)
+    for member in (*record.lost_members, *_found_by_rebuild(model)):
+        until = kept_until(model, member.name, now)
+        yield _row(member.name, member.hostname, member.volume, "kept", until)
+    kept_hosts = kept_data_hosts(model)
+    for volume in record.volumes_left:
+        if volume.member in kept_hosts and not gate.allows(model, DestroyVolume(volume), now):
+            until = kept_until(model, volume.member, now)
+            yield _row(volume.member, volume.hostname, volume.size, "kept", until)
+        else:
+            yield _row(volume.member, volume.hostname, volume.size, "to be destroyed")
+
+
+def _found_by_rebuild(model: Model) -> list[Member]:
+    """Return the members whose data an unfinished rebuild has so far saved only as leftovers."""
+    if not model.store.rebuilding:
+        return []
+    listed = {volume.member for volume in model.record.volumes_left}
+    return [copy.member for copy in model.record.leftovers if copy.name not in listed]
+
+
+def _volumes_of_lost_record(model: Model) -> Iterator[dict[str, Any]]:
+    """Yield a row for each unused volume that the master lists for an earlier framework."""
+    state = model.mesos.master_state
+    for agent in state.idle_volumes if state else ():
+        for volume in agent.resources:
+            for claim in earlier_claims(model, [volume]):
+                yield _row(claim.member, agent.hostname, volume.amount, "kept")
+
+
+def _row(name: str, hostname: str, mebibytes: float, state: str, until: str = "") -> dict[str, Any]:
+    size = round(mebibytes)
+    return {"member": name, "hostname": hostname, "size": size, "state": state, "until": until}
