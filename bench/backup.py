@@ -34,7 +34,7 @@ from stand import block_of_ports, print_table, start_bare_cluster, version
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
-from etcdmesos.adapters.backups.targets.s3 import S3Target, account
+from etcdmesos.adapters.backups.targets.s3 import S3Target, resolve_account
 from etcdmesos.adapters.backups.targets.webhdfs import WebHdfsTarget
 from etcdmesos.adapters.backups.upload import send
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
@@ -128,7 +128,7 @@ def target_of(words: tuple[str, ...]) -> Target:
         return HttpTarget(words[0], authorization="", upload_authorization="")
     endpoint, bucket, secrets = words
     key, _, secret = secrets.rpartition(":")
-    return S3Target(account(endpoint, "", key, secret), bucket, "bench")
+    return S3Target(resolve_account(endpoint, "", key, secret), bucket, "bench")
 
 
 def read_back(*words: str) -> None:

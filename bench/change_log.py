@@ -188,7 +188,7 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
         sha256=sha256,
         tool="bench",
     )
-    repository.count(manifest, seconds=LIMIT)
+    repository.verify_and_commit(manifest, seconds=LIMIT)
     revisions, after, since = revisions_after(facts.revision, count), facts.revision, TAKEN_AT
     per_segment = SEGMENT_BYTES // next(revisions_after(facts.revision, 1)).size
     while some := tuple(itertools.islice(revisions, per_segment)):

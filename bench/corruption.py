@@ -30,7 +30,7 @@ from stand import BareMember, block_of_ports, start_bare_cluster, version
 from etcdmesos.adapters.backups.drill import Tools, rehearse
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.etcd.client import client_of
+from etcdmesos.adapters.etcd.client import cluster_client
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.etcd.hashes import DataHash, compare
@@ -51,7 +51,7 @@ def url_of(member: BareMember) -> str:
 
 def fill(member: BareMember, mebibytes: int) -> None:
     """Write until the database has that size."""
-    with client_of([url_of(member)], LIMIT) as client:
+    with cluster_client([url_of(member)], LIMIT) as client:
         put, number = client.transactions.put, 0
         while client.status().db_size < mebibytes * 2**20:
             keys = range(number, number := number + PER_MEBIBYTE)

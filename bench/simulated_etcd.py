@@ -49,7 +49,7 @@ class World:
         self.clock = Clock()
         network = Network(self.clock, random)
         self.hosts = Hosts(self.clock, network, random)
-        network.add_party("client")
+        network.add_endpoint("client")
         self.etcd = EtcdWorld(self.clock, network, self.hosts, random)
         self.client = EtcdClient(network, "client")
         for number in range(SIZE):

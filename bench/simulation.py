@@ -41,7 +41,7 @@ def main() -> None:
     if profile is not None:
         pstats.Stats(profile).sort_stats("tottime").print_stats(SHOWN)
     print(f"cluster-size {arguments.cluster_size}, {arguments.seeds} schedules, one core")
-    print(f"  {report.counted / seconds:8.1f} full schedules/s (of {report.counted})")
+    print(f"  {report.full_schedules / seconds:8.1f} full schedules/s (of {report.full_schedules})")
     print(f"  {report.simulated_seconds / seconds:8.0f} times real time")
     print(f"  {report.steps / seconds:8.0f} steps/s, {report.steps / report.schedules:.0f} each")
     print(f"  {len(report.violations):8d} violations")

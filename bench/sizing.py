@@ -21,7 +21,7 @@ from pathlib import Path
 
 import stand
 
-from etcdmesos.adapters.etcd.client import client_of
+from etcdmesos.adapters.etcd.client import cluster_client
 
 BATCH = 100
 SAMPLE, LIMIT = 0.05, 600.0
@@ -66,7 +66,7 @@ def _measure(admin: int, folder: Path, keys: int, value_bytes: int) -> None:
     report = partial(_report, stand.scheduler_pid(admin), folder / "scratch")
     drill()
     report("idle", partial(ctl, "status"))
-    with client_of([f"http://{member['host']}:{member['clientPort']}"], LIMIT) as client:
+    with cluster_client([f"http://{member['host']}:{member['clientPort']}"], LIMIT) as client:
 
         def write(count: int) -> None:
             for first in range(0, count, BATCH):

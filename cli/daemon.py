@@ -10,7 +10,7 @@ from typing import NoReturn
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.errors import BadChart, BadUsage, EtcdMesosError
 
-from .logs import complain
+from .logs import print_stderr
 
 
 def exit_after(program: str, run: Callable[[list[str]], int]) -> NoReturn:
@@ -21,7 +21,7 @@ def exit_after(program: str, run: Callable[[list[str]], int]) -> NoReturn:
     try:
         sys.exit(run(sys.argv[1:]))
     except EtcdMesosError as error:
-        complain(f"{program}: {error}")
+        print_stderr(f"{program}: {error}")
         sys.exit(2 if isinstance(error, BadUsage | BadChart) else 1)
 
 

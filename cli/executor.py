@@ -10,7 +10,7 @@ from etcdmesos.errors import DaemonFailed, Unavailable
 
 from .daemon import exit_after, stop_on_signals
 from .flags import Flag, FlagsOf, boolean, parse, text, to_config
-from .logs import LOG_FORMAT, log_to
+from .logs import LOG_FORMAT, configure_logging
 
 PROGRAM = "etcd-mesos-executor"
 
@@ -43,7 +43,7 @@ def run(arguments: list[str]) -> int:
     """Run the executor until its task ends, and return the exit status.  Raises EtcdMesosError."""
     values = parse(PROGRAM, "Runs one etcd member.", FLAGS, arguments, os.environ)
     executor = Executor(to_config(ExecutorConfig, values))
-    log_to("executor", values["log_dir"] or str(executor.sandbox), values["log_format"])
+    configure_logging("executor", values["log_dir"] or str(executor.sandbox), values["log_format"])
     # A core file contains the private key and data, and agents show the files in a sandbox.
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
     stop_on_signals(executor)

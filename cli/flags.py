@@ -173,7 +173,7 @@ class Flag:
         return self.key.endswith(("_file", "_dir", "_bin"))
 
     @property
-    def written(self) -> list[str]:
+    def spellings(self) -> list[str]:
         """Return the ways to write the flag's name on the command line."""
         return [*([f"-{self.short}"] if self.short else []), f"-{self.name}", f"--{self.name}"]
 
@@ -261,7 +261,9 @@ def parse(
         _add_argument(parser, flag)
     for positional in positionals:
         nargs = "?" if positional.endswith("?") else "+" if positional.endswith("...") else None
-        parser.add_argument(named(positional), metavar=named(positional).upper(), nargs=nargs)
+        parser.add_argument(
+            positional_name(positional), metavar=positional_name(positional).upper(), nargs=nargs
+        )
     arguments = _join_negative_values(flags, arguments)
     # Flags that must not be abbreviated are registered only with two dashes, so add the second.
     exact = {f"-{flag.name}" for flag in flags if flag.exact}
@@ -274,15 +276,15 @@ def parse(
         if flag.key in parsed:
             texts = parsed[flag.key] if flag.repeatable or flag.once else [parsed[flag.key]]
             settings[flag.name] = Setting(f"-{flag.name}", tuple(texts))
-    if read_file and (path := values_of([CONFIG], settings)[CONFIG.key]):
+    if read_file and (path := parse_settings([CONFIG], settings)[CONFIG.key]):
         settings = {**read_file(path, settings), **settings}
-    values = values_of(flags, settings)
-    for name in map(named, positionals):
+    values = parse_settings(flags, settings)
+    for name in map(positional_name, positionals):
         values[name] = tuple(parsed[name]) if isinstance(parsed[name], list) else parsed[name] or ""
     return values
 
 
-def values_of(flags: Sequence[Flag], settings: Mapping[str, Setting]) -> FlagValues:
+def parse_settings(flags: Sequence[Flag], settings: Mapping[str, Setting]) -> FlagValues:
     """Parse the settings of `flags`.  A flag without one gets its default.  Raises BadUsage."""
     values = {
         flag.key: _parse_setting(flag, settings[flag.name])
@@ -321,7 +323,7 @@ def variables(environment: Mapping[str, str]) -> dict[str, str]:
 
 def _join_negative_values(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
     """Rewrite `-at -10m` as `-at=-10m`, because argparse would parse the value as a flag."""
-    value_flags = {name for flag in flags if flag.kind is not boolean for name in flag.written}
+    value_flags = {name for flag in flags if flag.kind is not boolean for name in flag.spellings}
     joined: list[str] = []
     for argument in arguments:
         if joined and joined[-1] in value_flags and re.match(r"-\.?\d", argument):
@@ -333,7 +335,7 @@ def _join_negative_values(flags: Iterable[Flag], arguments: Sequence[str]) -> li
 
 def _make_booleans_explicit(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
     """Rewrite `-dry-run NAME` as `-dry-run=true NAME`, so that NAME stays a positional argument."""
-    boolean_flags = {name for flag in flags if flag.kind is boolean for name in flag.written}
+    boolean_flags = {name for flag in flags if flag.kind is boolean for name in flag.spellings}
     rewritten = []
     for argument, following in pairwise([*arguments, ""]):
         lacks_value = argument in boolean_flags and following.lower() not in (*_TRUE, *_FALSE)
@@ -341,14 +343,18 @@ def _make_booleans_explicit(flags: Iterable[Flag], arguments: Sequence[str]) -> 
     return rewritten
 
 
-def shown(word: str) -> str:
+def positional_usage(spec: str) -> str:
     """Format a positional argument for the usage line: NAME, [NAME] or NAME... if it repeats."""
-    if word.endswith("..."):
-        return f"{named(word).upper()}..."
-    return named(word).upper() if word == named(word) else f"[{named(word).upper()}]"
+    if spec.endswith("..."):
+        return f"{positional_name(spec).upper()}..."
+    return (
+        positional_name(spec).upper()
+        if spec == positional_name(spec)
+        else f"[{positional_name(spec).upper()}]"
+    )
 
 
-def named(spec: str) -> str:
+def positional_name(spec: str) -> str:
     """Return a positional argument's name, without its `?` or `...` suffix."""
     return spec.removesuffix("?").removesuffix("...")
 
@@ -360,7 +366,7 @@ def _add_argument(parser: argparse.ArgumentParser, flag: Flag) -> None:
     elif flag.kind is boolean:
         options |= {"nargs": "?", "const": "true"}
     # Despite allow_abbrev, argparse accepts abbreviations of the names with one dash.
-    names = [f"--{flag.name}"] if flag.exact else flag.written
+    names = [f"--{flag.name}"] if flag.exact else flag.spellings
     parser.add_argument(*names, **options)
 
 
@@ -392,14 +398,14 @@ GLOG = tuple(
     )
 )
 """The logging flags of the original etcd-mesos, which are accepted and ignored."""
-OF_THE_DRIVER = tuple(
+LEGACY_DRIVER_FLAGS = tuple(
     Flag(name, text, None, "", without_effect=True)
     for name in ("driver-port", "mesos-authentication-provider")
 )
 """The flags of the original scheduler's Mesos driver, which are accepted and ignored."""
 
 
-def without_effect(
+def no_effect_warnings(
     flags: Iterable[Flag], values: Mapping[str, Any], environment: Mapping[str, str]
 ) -> list[str]:
     """Return warnings about flags and variables that are set but have no effect.
@@ -478,9 +484,9 @@ def help_text(
     `description` is not wrapped, and `example` has the arguments of a typical run.
     """
     visible = [flag for flag in flags if not (flag.without_effect or flag.hidden)]
-    required = [f"-{flag.name}={wanted(flag)}" for flag in visible if flag.required]
+    required = [f"-{flag.name}={value_placeholder(flag)}" for flag in visible if flag.required]
     lines = [
-        f"usage: {' '.join([program, *required, '[FLAG]...', *map(shown, positionals)])}",
+        " ".join(["usage:", program, *required, "[FLAG]...", *map(positional_usage, positionals)]),
         "",
         *_example_lines(program, EXAMPLES.get(program) if example is None else example),
         description,
@@ -515,9 +521,9 @@ def _example_lines(program: str, arguments: str | None) -> list[str]:
 def _flag_help_lines(flag: Flag) -> list[str]:
     repeat_note = "; can be repeated" if flag.repeatable else ""
     short = f"-{flag.short}, " if flag.short else ""
-    default_note = f" (default: {default(flag)})" if default(flag) else ""
+    default_note = f" (default: {default_text(flag)})" if default_text(flag) else ""
     variable = f"${flag.variable}"
-    name = f"  {short}-{flag.name}={wanted(flag)}"
+    name = f"  {short}-{flag.name}={value_placeholder(flag)}"
     name += " (required)" if flag.required else ""
     free_columns = WIDTH - len(name)
     heading = [name + variable.rjust(free_columns)]
@@ -526,13 +532,13 @@ def _flag_help_lines(flag: Flag) -> list[str]:
     return [*heading, *_wrap_indented(f"{flag.help}{repeat_note}{default_note}")]
 
 
-def wanted(flag: Flag) -> str:
+def value_placeholder(flag: Flag) -> str:
     """Return the placeholder for the flag's value in -help, such as TIME or true|false."""
     choices = "|".join(getattr(flag.kind, "words", ()))
     return flag.takes or choices or _PLACEHOLDERS.get(flag.kind, "VALUE")
 
 
-def default(flag: Flag) -> str:
+def default_text(flag: Flag) -> str:
     """Return the flag's default as -help shows it, or "" if it has none."""
     if flag.unset or flag.default in ("", (), None):
         return flag.unset

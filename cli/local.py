@@ -51,17 +51,17 @@ from etcdmesos.local_mesos.embedded import EmbeddedMesos
 from etcdmesos.units import without_seconds
 
 from . import flags as f
-from .logs import complain, log_to, say
+from .logs import configure_logging, print_line, print_stderr
 
 PROGRAM = "etcd-mesos-local"
-MARKER = ".etcd-mesos-local"
+WORK_DIR_MARKER = ".etcd-mesos-local"
 """Marks a folder that the next run may empty."""
 
-SCHEDULER_STOP = 10.0
+SCHEDULER_STOP_SECONDS = 10.0
 """The time that the scheduler has to exit after SIGTERM, before it is killed."""
-CLIENT = "client"
+CLIENT_CERT_NAME = "client"
 """The name of the client certificate made with -tls."""
-POLL = 0.25
+STATUS_POLL_SECONDS = 0.25
 """The time between requests to the scheduler's /v1/status."""
 PR_SET_PDEATHSIG = 1
 
@@ -93,16 +93,19 @@ OWN_FLAGS = f.group(
            "are assigned to agents in turn", True),
     f.Flag("tls", f.boolean, False, "enable TLS for members, with a CA created for this run"),
 )  # fmt: skip
-NOT_PASSED_ON = (
+EXCLUDED_FLAG_NAMES = (
     *("config", "master", "log_dir", "address", "admin-tls"),
     *("advertise-address", "advertise-admin-port", "advertise-artifact-port"),
     *(flag.name for flag in (*tls_flags.MESOS, *tls_flags.ZOOKEEPER)),
 )
-MADE_HERE = {"zk-framework-persist": "in -work-dir", "admin-token-file": "a generated token"}
-PASSED_ON = tuple(
-    evolve(flag, unset=MADE_HERE.get(flag.name, flag.unset))
+GENERATED_DEFAULTS = {
+    "zk-framework-persist": "in -work-dir",
+    "admin-token-file": "a generated token",
+}
+FORWARDED_FLAGS = tuple(
+    evolve(flag, unset=GENERATED_DEFAULTS.get(flag.name, flag.unset))
     for flag in scheduler_flags.FLAGS
-    if flag.name not in NOT_PASSED_ON
+    if flag.name not in EXCLUDED_FLAG_NAMES
 )
 
 
@@ -116,10 +119,10 @@ def main() -> None:
     except KeyboardInterrupt:
         sys.exit(0)
     except BadUsage as error:
-        complain(f"{PROGRAM}: {error}")
+        print_stderr(f"{PROGRAM}: {error}")
         sys.exit(2)
     except (EtcdMesosError, OSError) as error:
-        complain(f"{PROGRAM}: {error}")
+        print_stderr(f"{PROGRAM}: {error}")
         sys.exit(1)
 
 
@@ -128,7 +131,7 @@ def run(arguments: list[str]) -> int:
     values = f.parse(
         PROGRAM,
         "Runs Mesos and one etcd cluster on this machine, for trying things out.",
-        (*OWN_FLAGS, *PASSED_ON),
+        (*OWN_FLAGS, *FORWARDED_FLAGS),
         arguments,
         os.environ,
     )
@@ -154,17 +157,17 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
     try:
         values["start_empty"] = values["start_empty"] or _start_empty_backups(values)
         command = None if values["mesos_only"] else _scheduler_command(values)
-        log_to(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
+        configure_logging(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
         library, description = _choose_mesos(values)
         with _running_mesos(library, values, work_dir) as mesos:
-            say(f"Mesos: {description}")
-            say(f"Mesos master: http://{mesos.master} with {values['agents']} agents")
+            print_line(f"Mesos: {description}")
+            print_line(f"Mesos master: http://{mesos.master} with {values['agents']} agents")
             # Programs look for this line, whichever Mesos it is.
-            say(f"control of Mesos: {mesos.control}")
-            say(f"work directory: {work_dir}")
+            print_line(f"control of Mesos: {mesos.control}")
+            print_line(f"work directory: {work_dir}")
             if command is None:
                 return _wait_for_interrupt()
-            no_effect = flags.without_effect((*OWN_FLAGS, *PASSED_ON), values, os.environ)
+            no_effect = flags.no_effect_warnings((*OWN_FLAGS, *FORWARDED_FLAGS), values, os.environ)
             master = values["zk"] or mesos.master
             config = f.to_config(SchedulerConfig, {**values, "master": master})
             for warning in (
@@ -172,7 +175,7 @@ def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
                 *scheduler_flags.warnings(config, values),
                 *warnings(config),
             ):
-                say(f"warning: {warning}")
+                print_line(f"warning: {warning}")
             port_reservation.close()
             return _run_scheduler([*command, f"-master={master}"], values, work_dir)
     finally:
@@ -249,12 +252,12 @@ def _prepare_work_dir(work_dir: str) -> Path:
     if not work_dir:
         return Path(tempfile.mkdtemp(prefix=f"{PROGRAM}-"))
     path = Path(work_dir).resolve()
-    if path.exists() and any(path.iterdir()) and not (path / MARKER).exists():
+    if path.exists() and any(path.iterdir()) and not (path / WORK_DIR_MARKER).exists():
         raise BadUsage(f"-work-dir={work_dir}: is not empty and was not created by {PROGRAM}")
     shutil.rmtree(path, ignore_errors=True)
     try:
         path.mkdir(parents=True)
-        (path / MARKER).touch()
+        (path / WORK_DIR_MARKER).touch()
     except OSError as error:
         raise BadUsage(f"-work-dir={work_dir}: {error.strerror}") from None
     return path
@@ -280,7 +283,9 @@ def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
             backup.name for backup in newest if backup.origin_flags or backup.restored_from
         )
     if names := tuple(backup.name for backup in newest):
-        say(f"starting empty; the earlier cluster's backups are kept, up to {','.join(names)}")
+        print_line(
+            f"starting empty; the earlier cluster's backups are kept, up to {','.join(names)}"
+        )
     return names
 
 
@@ -291,7 +296,7 @@ def _scheduler_command(values: Mapping[str, Any]) -> list[str]:
         raise BadUsage(f"{program} does not exist: build it with make, or use -mesos-only")
     # Mesos and all its agents run on this machine.
     command = [str(program), "-address=127.0.0.1"]
-    for flag in PASSED_ON:
+    for flag in FORWARDED_FLAGS:
         value = values[flag.key]
         if value == flag.default:
             continue
@@ -321,7 +326,7 @@ def _create_ca(values: dict[str, Any], folder: Path) -> None:
     file_flags = [
         f"-{flag}={values[flag.replace('-', '_')]}" for flag in ("ca-cert-file", "ca-key-file")
     ]
-    for command in (["ca", "init"], ["client-cert", CLIENT, f"-into={folder}"]):
+    for command in (["ca", "init"], ["client-cert", CLIENT_CERT_NAME, f"-into={folder}"]):
         result = subprocess.run(
             [*ctl, *command, *file_flags], capture_output=True, text=True, check=False
         )
@@ -347,13 +352,13 @@ def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path
     finally:
         process.terminate()
         try:
-            process.wait(SCHEDULER_STOP)
+            process.wait(SCHEDULER_STOP_SECONDS)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
     if process.returncode:
         lines = (work_dir / "scheduler.stderr").read_text(errors="replace").splitlines()
-        complain(lines[-1] if lines else "the scheduler exited")
+        print_stderr(lines[-1] if lines else "the scheduler exited")
     return process.returncode
 
 
@@ -374,12 +379,12 @@ def _print_status_changes(process: subprocess.Popen[bytes], values: Mapping[str,
         if status is not None:
             line = ": ".join(phase_and_why(status))
             if without_seconds(line) != last_line:
-                say(f"{time.monotonic() - started_at:7.1f} s  {line}")
+                print_line(f"{time.monotonic() - started_at:7.1f} s  {line}")
                 last_line = without_seconds(line)
             if status["phase"] == "healthy" and not announced:
                 _print_connection_help(status, values)
                 announced = True
-        time.sleep(POLL)
+        time.sleep(STATUS_POLL_SECONDS)
 
 
 def _print_connection_help(status: Mapping[str, Any], values: Mapping[str, Any]) -> None:
@@ -387,17 +392,19 @@ def _print_connection_help(status: Mapping[str, Any], values: Mapping[str, Any])
     admin = f"127.0.0.1:{values['admin_port']}"
     token = Path(values["admin_token_file"]).absolute()
     ctl = str(_program_dir() / "etcd-mesos-ctl")
-    say(f"client endpoints: {endpoints}")
-    say(f"dashboard: http://{admin}/  health: http://{admin}/healthz")
-    say("in another terminal:")
+    print_line(f"client endpoints: {endpoints}")
+    print_line(f"dashboard: http://{admin}/  health: http://{admin}/healthz")
+    print_line("in another terminal:")
     # Print each command on its own line with absolute paths, so that it can be pasted anywhere.
-    say(shlex.join([ctl, f"-admin={admin}", f"-token-file={token}", "status"]))
+    print_line(shlex.join([ctl, f"-admin={admin}", f"-token-file={token}", "status"]))
     tls = []
     if values["tls"]:
         folder = Path(values["ca_cert_file"]).parent
-        tls = [f"--cacert={folder}/ca.crt", f"--cert={folder}/{CLIENT}.crt"]
-        tls.append(f"--key={folder}/{CLIENT}.key")
-    say(shlex.join([_etcdctl_path(values), f"--endpoints={endpoints}", *tls, "endpoint", "health"]))
+        tls = [f"--cacert={folder}/ca.crt", f"--cert={folder}/{CLIENT_CERT_NAME}.crt"]
+        tls.append(f"--key={folder}/{CLIENT_CERT_NAME}.key")
+    print_line(
+        shlex.join([_etcdctl_path(values), f"--endpoints={endpoints}", *tls, "endpoint", "health"])
+    )
 
 
 def _program_dir() -> Path:
@@ -406,9 +413,9 @@ def _program_dir() -> Path:
 
 def _etcdctl_path(values: Mapping[str, Any]) -> str:
     try:
-        etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", _program_dir())
+        etcd = programs.find_binary("etcd-bin", values["etcd_bin"], "etcd", _program_dir())
         etcd_dir = etcd.absolute().parent
-        return str(programs.binary("etcdctl-bin", values["etcdctl_bin"], "etcdctl", etcd_dir))
+        return str(programs.find_binary("etcdctl-bin", values["etcdctl_bin"], "etcdctl", etcd_dir))
     except BadUsage:
         return "etcdctl"
 

@@ -24,18 +24,18 @@ from . import flags as f
 # Terminal output.  Control characters in untrusted text are made harmless.
 
 GREEN, YELLOW, RED, BOLD = "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[1m"
-PLAIN = "\x1b[0m"
+RESET_COLOUR = "\x1b[0m"
 
 
-def say(line: str, colour: str = "") -> None:
+def print_line(line: str, colour: str = "") -> None:
     """Print one line to stdout and flush it.  Pass `colour` only if the terminal supports it."""
     # An older terminal may not support Unicode.
     encoding = sys.stdout.encoding or "utf-8"
     text = printable(line).encode(encoding, "replace").decode(encoding)
-    print(f"{colour}{text}{PLAIN}" if colour and text else text, flush=True)
+    print(f"{colour}{text}{RESET_COLOUR}" if colour and text else text, flush=True)
 
 
-def complain(line: str) -> None:
+def print_stderr(line: str) -> None:
     """Print one line to stderr and flush it."""
     print(printable(line), file=sys.stderr, flush=True)
 
@@ -45,7 +45,7 @@ def complain(line: str) -> None:
 
 FILE_BYTES = 64 * 1024 * 1024
 FILES_KEPT = 5
-SAID_AGAIN = 600.0
+WARNING_INTERVAL_SECONDS = 600.0
 """The minimum time between warnings that a log file cannot be written."""
 
 LOG_DIR = f.Flag("log_dir", f.text, "", "folder for log files, in addition to the log on stderr")
@@ -85,7 +85,7 @@ class _LogFile(logging.handlers.RotatingFileHandler):
         if not isinstance(error, OSError):
             super().handleError(record)
         elif time.monotonic() >= self._silent_until:
-            self._silent_until = time.monotonic() + SAID_AGAIN
+            self._silent_until = time.monotonic() + WARNING_INTERVAL_SECONDS
             details = {"file": self.baseFilename, "reason": error.strerror}
             get_logger(__name__).warning("a log file cannot be written", extra=details)
 
@@ -147,7 +147,9 @@ _FORMATTERS: Mapping[str, Callable[[], logging.Formatter]] = {
 }
 
 
-def log_to(program: str, directory: str, line_format: str = "", *, on_stderr: bool = True) -> None:
+def configure_logging(
+    program: str, directory: str, line_format: str = "", *, on_stderr: bool = True
+) -> None:
     """Send this process's log to stderr, and to a file in `directory` if that is set.
 
     `line_format` is a value of -log-format.  Raises BadUsage if `directory` is not writable.

@@ -15,7 +15,7 @@ from etcdmesos.daemons.proxy.step_log import log
 from . import config_file
 from . import flags as f
 from .daemon import exit_after, stop_on_signals
-from .logs import log_to
+from .logs import configure_logging
 from .proxy_flags import FLAGS, warnings
 from .reload import Reloader, defer_sighup
 from .settings import FlagValues
@@ -60,7 +60,7 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
     notify_ready = take_notifier()
     config = f.to_config(ProxyConfig, values)
     proxy = Proxy(config)
-    log_to(PROGRAM, values["log_dir"], values["log_format"])
+    configure_logging(PROGRAM, values["log_dir"], values["log_format"])
     for warning in warnings(config, values):
         log.warning(warning)
     _raise_open_file_limit()

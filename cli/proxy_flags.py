@@ -77,7 +77,7 @@ FLAGS = (
 def warnings(config: ProxyConfig, values: FlagValues) -> list[str]:
     """Return the warnings about how the flags were typed."""
     return [
-        *f.without_effect(FLAGS, values, os.environ),
+        *f.no_effect_warnings(FLAGS, values, os.environ),
         *value_warnings.about_values(FLAGS, values),
         *value_warnings.about_file(values),
         *([] if "master" in values.from_file else password_warnings("master", config.master)),

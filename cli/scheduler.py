@@ -14,8 +14,8 @@ from etcdmesos.loggers import get_logger
 
 from . import scheduler_flags
 from .daemon import exit_after, stop_on_signals
-from .flags import to_config, without_effect
-from .logs import complain, log_to, say
+from .flags import no_effect_warnings, to_config
+from .logs import configure_logging, print_line, print_stderr
 from .reload import Reloader, defer_sighup
 from .scheduler_flags import FLAGS, PROGRAM
 from .settings import FlagValues
@@ -52,7 +52,7 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
         read_once=FILES_READ_ONCE,
     ).start()
     if message := scheduler.run(on_ready=notify_ready):
-        complain(f"{PROGRAM}: {message}")
+        print_stderr(f"{PROGRAM}: {message}")
     return 0
 
 
@@ -65,15 +65,15 @@ def _print_adoption_plan(config: SchedulerConfig, values: FlagValues) -> int:
     _start_logging(config, values)
     plan = plan_adoption(setup)
     for line in plan.lines:
-        say(line)
+        print_line(line)
     return 0 if plan.possible else 1
 
 
 def _start_logging(config: SchedulerConfig, values: FlagValues) -> None:
-    log_to(PROGRAM, values["log_dir"], values["log_format"])
+    configure_logging(PROGRAM, values["log_dir"], values["log_format"])
     _print_stacks_on(signal.SIGUSR1)
     for warning in (
-        *without_effect(FLAGS, values, os.environ),
+        *no_effect_warnings(FLAGS, values, os.environ),
         *scheduler_flags.warnings(config, values),
     ):
         log.warning(warning)

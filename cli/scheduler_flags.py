@@ -234,7 +234,7 @@ FLAGS = (
               "volumes and member list"),
     ),
     *f.GLOG,
-    *f.OF_THE_DRIVER,
+    *f.LEGACY_DRIVER_FLAGS,
 )  # fmt: skip
 
 

@@ -52,14 +52,14 @@ class Setting:
         """Return `error` about this setting, followed by its `stray_syntax` if it has any."""
         return error if self.stray_syntax in error else f"{error}; {self.stray_syntax}"
 
-    def place(self, text: str | None = None) -> str:
+    def file_and_line(self, text: str | None = None) -> str:
         """Return FILE:LINE of the value `text`, or by default of the key."""
         lines = dict(zip(self.texts, self.value_lines, strict=False))
         return f"{self.file}:{lines.get(text or '', self.line)}"
 
     def origin(self, text: str | None = None) -> str:
         """Return the prefix for a message about the setting: its name, after FILE:LINE if any."""
-        return f"{self.place(text)}: {self.name}" if self.file else self.name
+        return f"{self.file_and_line(text)}: {self.name}" if self.file else self.name
 
 
 class FlagValues(dict[str, Any]):
@@ -70,7 +70,7 @@ class FlagValues(dict[str, Any]):
         self.settings = settings
         self.from_file = {name: setting for name, setting in settings.items() if setting.file}
 
-    def located(self, message: str) -> str:
+    def with_location(self, message: str) -> str:
         """Add the file, the line and the likely cause to a message that names a flag or a path."""
         names = _FLAG.findall(message)
         names += [
@@ -85,7 +85,7 @@ class FlagValues(dict[str, Any]):
             return message
         setting = self.from_file[name]
         quoted = (text for text in setting.texts if text in message)
-        location = setting.place(max(quoted, key=len, default=None))
+        location = setting.file_and_line(max(quoted, key=len, default=None))
         if name == names[0]:
             return f"{location}: {without_logins(message)}"
         return f"{without_logins(message)} ({location} sets {setting.name})"
@@ -99,7 +99,7 @@ class FlagValues(dict[str, Any]):
             message = str(error)
             files = {re.escape(setting.file) for setting in self.from_file.values()}
             if not any(re.search(rf"{file}:\d", message) for file in files):
-                error.args = (self.located(message),)
+                error.args = (self.with_location(message),)
             raise
 
 

@@ -29,10 +29,10 @@ from .flags import Flag, boolean, group, minutes, parse, text, whole_number
 
 PROGRAM = "etcd-mesos-sim"
 DESCRIPTION = "Simulates failures, to report what a configuration survives or to find bugs."
-BATCH = 8
+BATCH_SIZE = 8
 """Schedules that a job runs at a time: few, so that a run stops soon after -minutes."""
-SHOWN_EVERY = 0.5
-MOST = {"cluster_size": MAX_CLUSTER_SIZE, "jobs": 1000}
+PROGRESS_SECONDS = 0.5
+MAXIMUM_VALUES = {"cluster_size": MAX_CLUSTER_SIZE, "jobs": 1000}
 """Upper limits.  A larger value is probably a typo, and would overload this machine."""
 
 Run = int | sweep.Case
@@ -101,7 +101,7 @@ def run(arguments: list[str]) -> int:
     _validate(values)
     if values["planted_bug"] == "list":
         for bug in planted.registered().values():
-            print(f"{bug.name:<36} {bug.story}")
+            print(f"{bug.name:<36} {bug.description}")
         return 0
     if values["seed"] is not None:
         return _replay(values)
@@ -113,7 +113,7 @@ def run(arguments: list[str]) -> int:
 def _first_given(flags: Sequence[Flag], arguments: Sequence[str]) -> str:
     """Return the first of `flags` that is on the command line, or ""."""
     typed_flags = {argument.partition("=")[0] for argument in arguments}
-    return next((f"-{flag.name}" for flag in flags if typed_flags.intersection(flag.written)), "")
+    return next((f"-{flag.name}" for flag in flags if typed_flags.intersection(flag.spellings)), "")
 
 
 def _report(arguments: list[str], report_flag: str) -> int:
@@ -135,7 +135,7 @@ def _validate(values: dict[str, Any]) -> None:
     for name in ("seeds", "jobs", "minutes", "cluster_size"):
         if values[name] is not None and values[name] <= 0:
             raise BadUsage(f"-{name.replace('_', '-')}: must be more than 0")
-    for name, maximum in MOST.items():
+    for name, maximum in MAXIMUM_VALUES.items():
         if (values[name] or 0) > maximum:
             raise BadUsage(f"-{name.replace('_', '-')}={values[name]}: must be at most {maximum}")
     if values["operation"] and not values["sweep"]:
@@ -181,7 +181,7 @@ def _run_many(values: dict[str, Any]) -> int:
         report.add(outcome)
         if outcome.violation:
             _print_violation(values, seed_or_case, outcome)
-        if sys.stderr.isatty() and time.monotonic() - last_progress_at > SHOWN_EVERY:
+        if sys.stderr.isatty() and time.monotonic() - last_progress_at > PROGRESS_SECONDS:
             last_progress_at = time.monotonic()
             _print_progress(values, report, len(runs), last_progress_at - started_at)
     if sys.stderr.isatty():
@@ -218,13 +218,13 @@ def _outcomes(
 def _batches(
     values: dict[str, Any], runs: Sequence[Run], started_at: float
 ) -> Iterator[Sequence[Run]]:
-    for first in range(0, len(runs), BATCH):
+    for first in range(0, len(runs), BATCH_SIZE):
         if (
             values["minutes"] is not None
             and time.monotonic() - started_at >= values["minutes"] * 60
         ):
             return
-        yield runs[first : first + BATCH]
+        yield runs[first : first + BATCH_SIZE]
 
 
 def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, Outcome]]:

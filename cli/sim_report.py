@@ -18,7 +18,7 @@ from etcdmesos.simulation.survival.experiment import OPERATOR_DELAY, Effects, me
 from etcdmesos.simulation.survival.failures import FAILURES
 from etcdmesos.simulation.survival.report import (
     AGENTS,
-    MAXIMUM,
+    MAX_COUNT,
     SEEDS,
     ZONES,
     Row,
@@ -28,7 +28,7 @@ from etcdmesos.simulation.survival.report import (
 from etcdmesos.units import duration
 
 from . import flags as f
-from .logs import complain, say
+from .logs import print_line, print_stderr
 from .settings import FlagValues
 from .table import table
 
@@ -52,7 +52,7 @@ def run(values: FlagValues) -> int:
         return _replay(config, values)
     seeds = values["seeds"] if "seeds" in values.settings else SEEDS
     if sys.stderr.isatty():
-        complain("Simulating.  A whole report takes about a minute.")
+        print_stderr("Simulating.  A whole report takes about a minute.")
     rows = survival_report(
         config,
         agents=values["agents"],
@@ -78,7 +78,7 @@ def run(values: FlagValues) -> int:
     else:
         text = "\n".join(_report_lines(world, rows, not_simulated(config)))
     for line in text.splitlines():
-        say(line)
+        print_line(line)
     return 0
 
 
@@ -87,12 +87,12 @@ def _replay(config: SchedulerConfig, values: FlagValues) -> int:
     if len(values["failure"]) != 1 or values["output"] == "json":
         raise BadUsage("-seed prints the trace of one run: add one -failure, and no -output")
     options = evolve(world_for(config, values["agents"], values["zones"]), seed=values["seed"])
-    say(_format_pairs(_cells(measure(options, values["failure"][0], say))))
+    print_line(_format_pairs(_cells(measure(options, values["failure"][0], print_line))))
     return 0
 
 
 def _default_jobs() -> int:
-    return min(len(os.sched_getaffinity(0)), MAXIMUM)
+    return min(len(os.sched_getaffinity(0)), MAX_COUNT)
 
 
 def _json_value(_instance: object, _field: object, value: Any) -> Any:

@@ -8,9 +8,9 @@ from typing import Any
 from etcdmesos.untrusted_text import printable, truncate_text
 
 GAP = "   "
-NARROWEST = 8
+MIN_TRUNCATED_WIDTH = 8
 """The fewest characters to which a cell is truncated."""
-MAY_BE_CUT = frozenset({"HOST", "WHY"})
+TRUNCATABLE_COLUMNS = frozenset({"HOST", "WHY"})
 """The other columns stay complete, because users copy their names and addresses into commands."""
 
 
@@ -53,13 +53,13 @@ def _shrink_widths(widths: list[int], min_widths: Iterable[int], max_total: int)
 def _min_column_width(column: Sequence[str]) -> int:
     """Return the smallest allowed width at which different cells still differ when truncated."""
     full_width = max(map(len, column))
-    if column[0] not in MAY_BE_CUT:
+    if column[0] not in TRUNCATABLE_COLUMNS:
         return full_width
     distinct_count = len(set(column))
     return next(
         (
             width
-            for width in range(NARROWEST, full_width)
+            for width in range(MIN_TRUNCATED_WIDTH, full_width)
             if len({truncate_text(cell, width) for cell in column}) == distinct_count
         ),
         full_width,

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from etcdmesos import units
 
-from .flags import Flag, wanted
+from .flags import Flag, value_placeholder
 from .settings import FlagValues, Setting
 
 IF_EMPTY = {
@@ -55,7 +55,7 @@ def about_values(
             yield f"{setting.origin()} is empty, so {if_empty[flag.name]}: set it, or remove it"
         elif setting.stray_syntax:
             yield f"{setting.origin()}: {setting.stray_syntax}"
-        elif wanted(flag) == "TIME":
+        elif value_placeholder(flag) == "TIME":
             yield from _about_duration(setting, flag.usual_minimum)
 
 

@@ -22,7 +22,7 @@ import time
 from collections.abc import Generator, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.locator.cluster_finder import ClusterFinder
 from etcdmesos.adapters.mesos.http import CREDENTIAL_FLAGS, Credentials
 from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector, ZooKeeperMaster
@@ -241,10 +241,10 @@ def connect(
     name resolves, and python-etcd3's exception if authentication fails.
     """
     # Imported here, because gRPC is slow to import and is not needed to list endpoints.
-    from etcdmesos.adapters.etcd.client import client_of
+    from etcdmesos.adapters.etcd.client import cluster_client
 
     tls_identity = _tls_identity(ca_file, cert_file, key_file, cluster.server_name)
-    return client_of(cluster.client_urls, timeout_seconds, user, password, tls_identity)
+    return cluster_client(cluster.client_urls, timeout_seconds, user, password, tls_identity)
 
 
 def _list_members_over_grpc(url: str, seconds: float, tls_identity: IdentityProvider) -> MemberList:
@@ -262,7 +262,7 @@ def _tls_identity(
         if cert_file or key_file:
             raise BadUsage(f"{cert_file or key_file}: the CA certificate is also required")
         return None
-    return of_files(ca_file, cert_file, key_file, server_name)
+    return identity_from_files(ca_file, cert_file, key_file, server_name)
 
 
 def __getattr__(name: str) -> Any:

@@ -28,8 +28,8 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from .definition import Command
 
 PROGRAM = "etcd-mesos-ctl"
-FORMS = ("table", "json", "yaml")
-WIDTH = 78
+OUTPUT_FORMATS = ("table", "json", "yaml")
+HELP_WIDTH = 78
 """The width of the -help text, in columns."""
 TOKEN_VARIABLE = f"{f.ENVIRONMENT_PREFIX}TOKEN"
 
@@ -66,12 +66,12 @@ FLAGS = (
     f.Flag("admin-ca-file", f.text, "", "the cluster's CA certificate, for schedulers "
            "with -admin-tls"),
     *tls_flags.ZOOKEEPER,
-    f.Flag("output", f.OneOf(FORMS), "table", "output format; use json or yaml in scripts",
+    f.Flag("output", f.OneOf(OUTPUT_FORMATS), "table", "output format; use json or yaml in scripts",
            short="o"),
 )  # fmt: skip
 
 
-KINDS = tuple(kind.value for kind in HistoryKind)
+EVENT_TYPES = tuple(kind.value for kind in HistoryKind)
 
 WAIT, DRY_RUN, YES, RETRY_FOR = f.group(
     "Running an operation",
@@ -115,28 +115,28 @@ _INSPECT = (
     Command("volumes", _STATUS, "list the persistent volumes",
             details="The list includes the volumes of former members.", example="-o json"),
     Command("clusters", _CLUSTERS, "list all clusters and their dashboards",
-            more_flags=lambda module: module.FLAGS,
+            get_extra_flags=lambda module: module.FLAGS,
             details="By default, it asks the Mesos master of the scheduler at -admin.  If -admin "
             "is a zk:// URL, it lists the clusters under that path.",
             example="-master=mesos1:5050"),
     Command("wait", _OPERATIONS, "wait until the cluster is healthy", ("state",),
             (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0 means no timeout"),),
-            offers=lambda module: (module.HEALTHY,),
+            get_choices=lambda module: (module.HEALTHY,),
             details="It also waits for any operation in progress.", example="healthy -timeout=10m"),
 )  # fmt: skip
 
 _INVESTIGATE = (
     Command("explain", _EXPLAIN, "explain the current state, an alert or a term", ("word?",),
-            offers=lambda module: module.names(),
+            get_choices=lambda module: module.names(),
             details="WORD is a term from status or events, an alert such as EtcdQuorumLost, or a "
             "section of the manual.  The explanation includes what to do; for an alert, it is the "
             "runbook.  With WORD, no scheduler is needed.", example="nospace"),
     Command("incidents", _INCIDENTS, "summarise each outage or member failure", ("id?",),
-            offers=lambda module: (module.LATEST,),
+            get_choices=lambda module: (module.LATEST,),
             details="The output is Markdown, for a post-mortem.  With an ID or latest, it shows "
             "one incident and its events.", example="latest"),
     Command("acknowledge", _OPERATIONS, "accept lost writes, or weaker settings", ("finding?",),
-            offers=lambda _: ("data_loss", "protection"),
+            get_choices=lambda _: ("data_loss", "protection"),
             details="FINDING is data_loss (the default) or protection.  Its alert stays until "
             "you run this.  With protection, the active scheduler's settings take effect, which "
             "may turn off encryption or delete old backups.", example="-token-file=token"),
@@ -145,7 +145,7 @@ _INVESTIGATE = (
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),
                 f.Flag("since", _start_time, None, "only events newer than this, such as 2h, 14:02 "
                        "or a date; 0 means all events", takes="TIME", usual_minimum=60),
-                f.Flag("type", f.OneOf(KINDS), "", "only events of this type"),
+                f.Flag("type", f.OneOf(EVENT_TYPES), "", "only events of this type"),
                 f.Flag("member", f.text, "", "only events that mention this member"),
             ),
             details="They include operators' commands, and who ran them.",
@@ -178,7 +178,7 @@ _MAINTAIN = (
                 f.Flag("without-backup", f.boolean, False, "continue even if backups fail; by "
                        "default, each step requires a backup from the last 10 minutes"),
                 WAIT,
-            ), offers=lambda module: module.ROLLOUT_ACTIONS,
+            ), get_choices=lambda module: module.ROLLOUT_ACTIONS,
             details="Members are updated one at a time.  ACTION is start, pause, resume, stop, "
             "undo (roll the members back) or status (show which members differ, and how).",
             example="start -wait"),
@@ -204,13 +204,13 @@ _MAINTAIN = (
 
 _BACK_UP = (
     Command("backup", _BACKUP, "list, take, verify or fetch backups", ("action", "name?"),
-            more_flags=lambda module: module.FLAGS, offers=lambda module: module.ACTIONS,
+            get_extra_flags=lambda module: module.FLAGS, get_choices=lambda module: module.ACTIONS,
             details="ACTION is list (show the backups and restorable windows), now (take a "
             "backup), verify (check a backup and its change log) or fetch (write a snapshot "
             "file).  Without NAME, verify and fetch use the newest backup and its whole change "
             "log.", example="now -wait"),
     Command("changes", _CHANGES, "list the puts and deletes in the change log",
-            more_flags=lambda module: module.FLAGS,
+            get_extra_flags=lambda module: module.FLAGS,
             details="Changes are listed oldest first, with their time and revision.  Use them to "
             "find the moment to restore.", example="-prefix=/orders/ -since=1h"),
     Command("restore", _RESTORE, "restore the cluster, or some keys, from a backup", ("source?",),
@@ -220,8 +220,8 @@ _BACK_UP = (
                        "damaged; if the change log is damaged, restore up to the damage"),
                 WAIT,
                 YES,
-            ), more_flags=lambda module: module.FLAGS,
-            offers=lambda module: module.SOURCES, listed_by="backup list",
+            ), get_extra_flags=lambda module: module.FLAGS,
+            get_choices=lambda module: module.SOURCES, listed_by="backup list",
             details="SOURCE is latest (the default), the name or URL of a backup, or file:///path "
             "on the scheduler's host.  All members must be dead, unless you set -key, -prefix or "
             "-over-living.  Use -at to choose a moment in the change log.",
@@ -241,7 +241,7 @@ _RECOVER = (
             details="The scheduler then replaces them, or reseeds or restores the cluster.",
             example="etcd-2 etcd-3 -dry-run"),
     Command("lost-writes", _LOST_WRITES, "list or recover writes lost in a reseed or restore",
-            ("name?",), (YES,), more_flags=lambda module: module.FLAGS,
+            ("name?",), (YES,), get_extra_flags=lambda module: module.FLAGS,
             details="It compares a former member's data with the cluster.  The default is the "
             "former member with the newest data.",
             example="etcd-2 -prefix=/orders/ -put-back -dry-run"),
@@ -275,7 +275,8 @@ _MIGRATE = (
 
 _SET_UP = (
     Command("init", _INIT, "create a cluster's configuration, secrets and units", ("dir",),
-            more_flags=lambda module: module.FLAGS, reads_file=lambda module: module.read_file,
+            get_extra_flags=lambda module: module.FLAGS,
+            get_file_reader=lambda module: module.read_file,
             details="The cluster gets TLS and encrypted backups, and with -mesos-role also "
             "persistent volumes.  -master and -backup-url are required.  Any other flag of the "
             "scheduler is written to the configuration.  No file is overwritten.",
@@ -286,20 +287,22 @@ _SET_UP = (
             "A unit keeps its user, and its previous text is saved as UNIT.old.",
             example="/etc/etcd-mesos/shop", offline=True),
     Command("check", _CHECK, "test the configuration of a scheduler or a proxy",
-            more_flags=lambda module: module.FLAGS, reads_file=lambda module: module.read_file,
+            get_extra_flags=lambda module: module.FLAGS,
+            get_file_reader=lambda module: module.read_file,
             details="Run it on that program's machine, as its user.  It accepts the program's "
             "flags, and is safe while the cluster runs.  For a proxy, it tests the whole path to "
             "a member.",
             example="-config=/etc/etcd-mesos/shop/scheduler.yaml", offline=True),
     Command("ca", _CERTIFICATES, "create a certificate authority (CA) for TLS", ("action",),
-            more_flags=lambda module: module.CA_FLAGS, offers=lambda module: (module.INIT,),
+            get_extra_flags=lambda module: module.CA_FLAGS,
+            get_choices=lambda module: (module.INIT,),
             details="ACTION must be init.", example="init", offline=True),
     Command("client-cert", _CERTIFICATES, "create a key and a certificate for an application",
-            ("name",), more_flags=lambda module: module.CLIENT_FLAGS,
+            ("name",), get_extra_flags=lambda module: module.CLIENT_FLAGS,
             details="The application needs them to connect to a cluster that uses TLS.",
             example="myapp -valid-for=90d", offline=True),
     Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
-            ("shell",), offers=lambda module: module.SHELLS, example="bash", offline=True),
+            ("shell",), get_choices=lambda module: module.SHELLS, example="bash", offline=True),
     Command("uninstall", _OPERATIONS, "remove the cluster, with its tasks and framework", ("name",),
             (WAIT, YES), details="NAME is the name of the cluster.  Its backups are kept.",
             example="mycluster -wait"),
@@ -309,7 +312,7 @@ _SET_UP = (
             "cluster.", example="mycluster"),
 )  # fmt: skip
 
-TASKS = {
+COMMAND_GROUPS = {
     "Inspect the cluster": _INSPECT,
     "Investigate a problem": _INVESTIGATE,
     "Maintain the cluster": _MAINTAIN,
@@ -319,7 +322,7 @@ TASKS = {
     "Set up and remove": _SET_UP,
 }
 """The commands, by their heading in -help."""
-COMMANDS = tuple(command for commands in TASKS.values() for command in commands)
+COMMANDS = tuple(command for commands in COMMAND_GROUPS.values() for command in commands)
 
 
 def main() -> None:
@@ -327,9 +330,9 @@ def main() -> None:
     try:
         run(sys.argv[1:], os.environ)
     except EtcdMesosError as error:
-        from etcdmesos.cli.logs import complain
+        from etcdmesos.cli.logs import print_stderr
 
-        complain(f"{PROGRAM}: {error}")
+        print_stderr(f"{PROGRAM}: {error}")
         sys.exit(2 if isinstance(error, BadUsage) else 1)
     except BrokenPipeError:
         # The reader has closed the pipe, as `head` does; Python would write the rest at exit.
@@ -365,17 +368,17 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     flags = (*f.group(f"Flags of {command.name}", *command.own_flags()), *_COMMON_FLAGS)
     values = f.parse(
         f"{PROGRAM} {command.name}",
-        textwrap.fill(command.help, WIDTH, break_on_hyphens=False),
+        textwrap.fill(command.help, HELP_WIDTH, break_on_hyphens=False),
         flags,
         command_arguments,
         environment,
-        command.words,
+        command.positionals,
         example=command.example,
         read_file=command.own_file_reader() or partial(_read_file, command, environment),
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
     values["from_file"] = frozenset(values.from_file)
-    from etcdmesos.cli.logs import complain
+    from etcdmesos.cli.logs import print_stderr
 
     from .connection import admin_client
     from .local_scheduler import local_defaults
@@ -387,7 +390,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
                 values[key] = value
     if command.module != _CHECK:  # `check` includes these warnings in its report
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
-            complain(f"warning: {warning}")
+            print_stderr(f"warning: {warning}")
     output = Output(values["output"], environment)
     with values.locating_errors(), admin_client(values, environment, output) as client:
         command.function()(client, values, output)
@@ -418,7 +421,7 @@ _COMMON_FLAGS = f.group("Flags of every command", *FLAGS)
 def _program_description() -> str:
     """Return the text of -help that lists the commands and the exit statuses."""
     lines = ["Controls an etcd cluster on Mesos.  For details, run: help COMMAND"]
-    for heading, commands in TASKS.items():
+    for heading, commands in COMMAND_GROUPS.items():
         lines += [
             "",
             f"{heading}:",

@@ -18,7 +18,7 @@ from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.backups.plan import Plan
 from etcdmesos.backups.restored import lease_id
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.logs import BOLD, RED, complain
+from etcdmesos.cli.logs import BOLD, RED, print_stderr
 from etcdmesos.cli.table import table
 from etcdmesos.client import backups
 from etcdmesos.client.admin import Client
@@ -33,7 +33,7 @@ from .operations import backup_now
 from .output import Line, Output, Values, age
 
 FLAGS = (
-    f.Flag("at", moments.moment, None, f"the moment to fetch or verify: {moments.FORMS}",
+    f.Flag("at", moments.parse_moment, None, f"the moment to fetch or verify: {moments.FORMS}",
            takes="MOMENT"),
     *target.READING_FLAGS,
     f.Flag("backup", f.text, "", "the same as NAME"),
@@ -71,7 +71,7 @@ def backup(client: Client, values: Values, output: Output) -> None:
         values = {**values, "backup": values["name"]}
     if values["at"] and action not in (_verify, _fetch):
         raise BadUsage(f"backup {values['action']} takes no -at")
-    with target.with_advice(values):
+    with target.suggest_last_good_revision(values):
         action(client, values, output)
 
 
@@ -86,9 +86,9 @@ def _list(client: Client, values: Values, output: Output) -> None:
         return
     for timeline in reversed(body.get("timelines", [body])):  # earlier schedulers send none
         if "text" in timeline:
-            complain(timeline["text"])
+            print_stderr(timeline["text"])
         for window in timeline["windows"]:
-            complain(_WINDOW.format_map(window) + ", closed" * window["closed"])
+            print_stderr(_WINDOW.format_map(window) + ", closed" * window["closed"])
 
 
 def _lines(body: Mapping[str, Any], width: int | None) -> list[Line]:

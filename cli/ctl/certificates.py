@@ -31,13 +31,13 @@ if TYPE_CHECKING:
 
 Values = Mapping[str, Any]
 
-AUTHORITY_FLAGS = f.group(
+CA_FILE_FLAGS = f.group(
     "Files of the CA",
     f.Flag("ca-cert-file", f.text, "ca.crt", "the CA certificate"),
     f.Flag("ca-key-file", f.text, "ca.key", "the CA's private key"),
 )
 CA_FLAGS = (
-    *AUTHORITY_FLAGS,
+    *CA_FILE_FLAGS,
     f.Flag(
         "valid-for",
         f.duration,
@@ -47,7 +47,7 @@ CA_FLAGS = (
     ),
 )
 CLIENT_FLAGS = (
-    *AUTHORITY_FLAGS,
+    *CA_FILE_FLAGS,
     f.Flag("into", f.text, ".", "directory for NAME.crt and NAME.key"),
     f.Flag("valid-for", f.duration, CLIENT_LIFETIME, "how long the certificate is valid",
            usual_minimum=DAY),
@@ -86,7 +86,7 @@ def ca(_client: Client, values: Values, output: Output) -> None:
     lines = [
         Line(f"created {cert_path} and {key_path}"),
         Line("Copy both files to every scheduler's host, and start the schedulers with"),
-        Line(f"  -ca-cert-file={cert_path} -ca-key-file={key_path}", whole=True),
+        Line(f"  -ca-cert-file={cert_path} -ca-key-file={key_path}", no_wrap=True),
         Line(
             "Keep the key secret: anyone who has it can issue certificates for members and users."
         ),
@@ -114,7 +114,8 @@ def client_cert(_client: Client, values: Values, output: Output) -> None:
     document = {"cert_file": str(cert_path), "key_file": str(key_path), "until": expiry_date}
     flags = f"--cacert={values['ca_cert_file']} --cert={cert_path} --key={key_path}"
     output.show(
-        document, [Line(f"valid until {expiry_date}; for etcdctl:"), Line(f"  {flags}", whole=True)]
+        document,
+        [Line(f"valid until {expiry_date}; for etcdctl:"), Line(f"  {flags}", no_wrap=True)],
     )
 
 

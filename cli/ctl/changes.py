@@ -24,12 +24,13 @@ from .output import Line, Output, Values
 
 FLAGS = (
     f.Flag("prefix", f.text, "", "only changes to keys with this prefix"),
-    f.Flag("since", moments.bound, None, f"start of the period: 1h, a date, {moments.FORMS}",
+    f.Flag("since", moments.parse_range_bound, None,
+           f"start of the period: 1h, a date, {moments.FORMS}", takes="MOMENT"),
+    f.Flag("until", moments.parse_range_bound, None, "end of the period, written like -since",
            takes="MOMENT"),
-    f.Flag("until", moments.bound, None, "end of the period, written like -since", takes="MOMENT"),
     f.Flag("values", f.boolean, False, "also print the values, which may contain secrets"),
     f.Flag("limit", f.whole_number, 0, "stop after this many changes; 0 means no limit"),
-    *target.PLACE_FLAGS,
+    *target.LOCATION_FLAGS,
 )  # fmt: skip
 
 _ROW_FORMAT = "{:<26}{:<12}{:<8}{}"
@@ -48,7 +49,7 @@ def changes(client: Client, values: Values, output: Output) -> None:
     for item in history.changes(os.fsencode(values["prefix"])):
         if not isinstance(item, Change):
             body, text = _describe_gap(item) if isinstance(item, Gap) else _describe_log_start(item)
-            output.follow(body, [Line(text, YELLOW)])
+            output.show_stream_item(body, [Line(text, YELLOW)])
         elif 0 < values["limit"] <= count:
             output.note(f"stopped at -limit={values['limit']}: there are more changes")
             break
@@ -63,7 +64,7 @@ def changes(client: Client, values: Values, output: Output) -> None:
             f"{iso_ms(end.at)}"
         )
     if last_change is not None:
-        output.note(_restore_hint(history, last_change, values), whole=True)
+        output.note(_restore_hint(history, last_change, values), no_wrap=True)
 
 
 def _period(client: Client, values: Values) -> Period:
@@ -93,8 +94,8 @@ def _print_change(change: Change, output: Output, *, with_value: bool, first: bo
         body |= _bytes_fields("value", entry.value)
         text += f" = {body['value']}"
     header = [Line(_ROW_FORMAT.format("TIME", "REVISION", "TYPE", "KEY"), BOLD)] if first else []
-    row = Line(_ROW_FORMAT.format(timestamp, f"{revision.number} ", kind, text), whole=True)
-    output.follow(body, [*header, row])
+    row = Line(_ROW_FORMAT.format(timestamp, f"{revision.number} ", kind, text), no_wrap=True)
+    output.show_stream_item(body, [*header, row])
 
 
 def _bytes_fields(name: str, content: bytes) -> dict[str, str]:

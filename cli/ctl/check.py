@@ -25,7 +25,7 @@ from . import FLAGS as COMMON_FLAGS
 from .output import Line, Output
 
 
-def of_the_scheduler(shown: Collection[str] = ()) -> Iterator[f.Flag]:
+def optional_scheduler_flags(shown: Collection[str] = ()) -> Iterator[f.Flag]:
     """Yield the scheduler's flags for a command whose help lists only those in `shown`."""
     common = {flag.name for flag in COMMON_FLAGS}
     for flag in scheduler_flags.FLAGS:
@@ -38,7 +38,7 @@ _PROXY_NAMES = {flag.name for flag in proxy_flags.FLAGS}
 _ONLY_PROXY_FLAGS = [flag for flag in proxy_flags.FLAGS if flag.name not in _SCHEDULER_NAMES]
 FLAGS = (
     f.Flag("timeout", f.duration, 60.0, "how long to wait for all servers together"),
-    *of_the_scheduler(),
+    *optional_scheduler_flags(),
     *(evolve(flag, hidden=True, exact=True) for flag in _ONLY_PROXY_FLAGS),
 )
 _COLOURS = {Outcome.WARNING: YELLOW, Outcome.FAILED: RED}
@@ -68,14 +68,14 @@ def _is_proxy(values: FlagValues) -> bool:
 
 def _scheduler_results(values: FlagValues) -> Iterator[Result]:
     def warnings(config: SchedulerConfig) -> list[str]:
-        ignored = f.without_effect(scheduler_flags.FLAGS, values, os.environ)
+        ignored = f.no_effect_warnings(scheduler_flags.FLAGS, values, os.environ)
         return ignored + scheduler_flags.warnings(config, values)
 
     return preflight(values, seconds=values["timeout"], flag_warnings=warnings)
 
 
 def _proxy_results(values: FlagValues) -> Iterator[Result]:
-    proxy_values = f.values_of(proxy_flags.FLAGS, values.settings)
+    proxy_values = f.parse_settings(proxy_flags.FLAGS, values.settings)
     try:
         config = f.to_config(ProxyConfig, proxy_values)
     except BadUsage as error:
@@ -97,7 +97,7 @@ def check(_client: Client, values: FlagValues, output: Output) -> None:
     results = []
     for result in run(values):
         if result.outcome is Outcome.FAILED and result.message.startswith("-"):
-            result = evolve(result, message=values.located(result.message))
+            result = evolve(result, message=values.with_location(result.message))
         results.append(result)
         if output.form == "table":
             output.show(None, [_result_line(result)])
@@ -110,4 +110,4 @@ def _result_line(result: Result) -> Line:
     outcome = result.outcome.upper() if result.outcome is Outcome.FAILED else result.outcome
     remedy = f".  Remedy: {result.remedy}" if result.remedy else ""
     text = f"{outcome:<9}{result.name:<14}{result.message}{remedy}"
-    return Line(text, _COLOURS.get(result.outcome, ""), whole=True)
+    return Line(text, _COLOURS.get(result.outcome, ""), no_wrap=True)

@@ -13,7 +13,7 @@ from etcdmesos.cli import flags as f
 from etcdmesos.cli.ctl import COMMANDS, FLAGS, PROGRAM
 from etcdmesos.cli.ctl.definition import Command
 from etcdmesos.cli.ctl.output import Output, Values
-from etcdmesos.cli.logs import say
+from etcdmesos.cli.logs import print_line
 from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage
 
@@ -21,7 +21,7 @@ SHELLS = ("bash", "zsh", "fish")
 
 LISTED_BY = {"member": "members", "backup": "backup list"}
 """The command that lists a flag's values, in its first column."""
-ADMIN = "-(config|admin|admin-ca-file)[= ]+[^ ]+"
+CONNECTION_FLAGS_REGEX = "-(config|admin|admin-ca-file)[= ]+[^ ]+"
 """Matches the flags that select the scheduler on the line being completed.
 
 Any other connection settings come from the environment.
@@ -31,7 +31,7 @@ Any other connection settings come from the environment.
 def completion(_client: Client, values: Values, _output: Output) -> None:
     """Print the script for a shell."""
     for line in script(values["shell"], PROGRAM, FLAGS, COMMANDS).splitlines():
-        say(line)
+        print_line(line)
 
 
 def script(shell: str, program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
@@ -92,11 +92,13 @@ def _bash_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Comma
     ):
         if flag.kind is not f.boolean:
             flags_by_action.setdefault(_bash_value(program, flag), []).extend(
-                name for name in flag.written if not name.startswith("--")
+                name for name in flag.spellings if not name.startswith("--")
             )
     return _BASH.format(
         program=program,
-        names_of=_LIST_NAMES_FUNCTION.format(function=_shell_function_name(program), admin=ADMIN),
+        names_of=_LIST_NAMES_FUNCTION.format(
+            function=_shell_function_name(program), admin=CONNECTION_FLAGS_REGEX
+        ),
         function=_shell_function_name(program),
         values="\n".join(
             f"        {'|'.join(names)})\n            {action}return ;;"
@@ -112,7 +114,7 @@ def _bash_command(program: str, flags: Sequence[f.Flag], command: Command) -> st
     """Return the bash `case` branch that completes the command's flags and arguments."""
     flag_names = _flag_names((*flags, *command.own_flags()))
     # A space keeps $offered non-empty, so that the script does not offer the commands again.
-    words = " ".join(command.first_words()) or " "
+    words = " ".join(command.first_argument_choices()) or " "
     if command.listed_by:
         words += f" {_bash_names(program, command.listed_by)}"
     return f"""\
@@ -172,7 +174,9 @@ fi
 def _zsh_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
     return _ZSH.format(
         program=program,
-        names_of=_LIST_NAMES_FUNCTION.format(function=_shell_function_name(program), admin=ADMIN),
+        names_of=_LIST_NAMES_FUNCTION.format(
+            function=_shell_function_name(program), admin=CONNECTION_FLAGS_REGEX
+        ),
         function=_shell_function_name(program),
         names="\n".join(f"        {_single_quoted(f'{c.name}:{c.summary}')}" for c in commands),
         flags=" ".join(_zsh_flag(program, flag) for flag in flags),
@@ -183,7 +187,7 @@ def _zsh_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Comman
 def _zsh_command(program: str, flags: Sequence[f.Flag], command: Command) -> str:
     """Return the zsh `case` branch that completes the command's flags and arguments."""
     flag_specs = " ".join(_zsh_flag(program, flag) for flag in (*flags, *command.own_flags()))
-    choices = " ".join(command.first_words())
+    choices = " ".join(command.first_argument_choices())
     argument_spec = _single_quoted(f"1:word:({choices})") if choices else ""
     if command.listed_by:
         argument_spec = _single_quoted(f"*:word:{_zsh_names(program, command.listed_by, choices)}")
@@ -231,14 +235,17 @@ def _fish_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Comma
             f"complete -c {program} -n {no_command_yet} -a {command.name} -d {description}"
         )
         after_command = f"-n '__fish_seen_subcommand_from {command.name}'"
-        choices = " ".join(command.first_words())
+        choices = " ".join(command.first_argument_choices())
         if command.listed_by:
             choices += f" ({_shell_function_name(program)}_names {command.listed_by})"
         if choices:
             lines.append(f"complete -c {program} {after_command} -a {_single_quoted(choices)}")
         lines += [f"{_fish_flag(program, flag)} {after_command}" for flag in command.own_flags()]
     return _FISH.format(
-        program=program, function=_shell_function_name(program), admin=ADMIN, lines="\n".join(lines)
+        program=program,
+        function=_shell_function_name(program),
+        admin=CONNECTION_FLAGS_REGEX,
+        lines="\n".join(lines),
     )
 
 

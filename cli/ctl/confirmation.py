@@ -9,7 +9,7 @@ import os
 import sys
 from collections.abc import Iterable
 
-from etcdmesos.cli.logs import complain
+from etcdmesos.cli.logs import print_stderr
 from etcdmesos.errors import EtcdMesosError
 
 from .output import Values
@@ -39,7 +39,7 @@ def _leads_foreground_job() -> bool:
 def confirm(loss: str, details: Iterable[str] = ()) -> None:
     """Print what would be lost, and return if the operator agrees.  Raises Cancelled."""
     for line in (*details, loss):
-        complain(line)
+        print_stderr(line)
     answer = b""
     try:
         sys.stderr.write("Continue? [y/N] ")
@@ -47,6 +47,6 @@ def confirm(loss: str, details: Iterable[str] = ()) -> None:
         answer = sys.stdin.buffer.readline()
     finally:
         if not answer.endswith(b"\n"):  # Ctrl-C or Ctrl-D
-            complain("")
+            print_stderr("")
     if answer.strip().lower() not in (b"y", b"yes"):
         raise Cancelled("cancelled: nothing was changed")

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from etcdmesos.adapters.admin_tokens import checked_token
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.logs import complain
+from etcdmesos.cli.logs import print_stderr
 from etcdmesos.cli.settings import FlagValues
 from etcdmesos.client.admin import Client, ClientConfig, token_from_file
 from etcdmesos.client.connection import Token
@@ -40,14 +40,14 @@ class _Printer(Reporter):
         self._output.note(text)
 
     def warning(self, text: str) -> None:
-        complain(text)
+        print_stderr(text)
 
     def caveat(self, text: str) -> None:
         self._output.note(f"warning: {text}")
 
     def busy(self, text: str) -> None:
         if sys.stderr.isatty():
-            complain(text)
+            print_stderr(text)
 
 
 def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:

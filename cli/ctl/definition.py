@@ -26,14 +26,14 @@ class Command:
     """The module with the function that runs the command.  The function has the command's name."""
     summary: str
     """One line for the list of commands."""
-    words: tuple[str, ...] = ()
+    positionals: tuple[str, ...] = ()
     """The names of the positional arguments.  `x?` is optional, and `x...` takes one or more."""
     flags: tuple[f.Flag, ...] = ()
-    more_flags: Callable[[ModuleType], Iterable[f.Flag]] | None = None
+    get_extra_flags: Callable[[ModuleType], Iterable[f.Flag]] | None = None
     """Gets the flags that the module defines."""
-    offers: Callable[[ModuleType], Iterable[str]] | None = None
+    get_choices: Callable[[ModuleType], Iterable[str]] | None = None
     """Gets the choices for the first argument from the module, for shell completion."""
-    reads_file: Callable[[ModuleType], f.ReadFile] | None = None
+    get_file_reader: Callable[[ModuleType], f.ReadFile] | None = None
     """Gets the reader of -config from the module, if the command has its own."""
     listed_by: str = ""
     """The command whose first output column has more choices for the first argument."""
@@ -50,19 +50,22 @@ class Command:
 
     @property
     def usage(self) -> str:
-        return " ".join([self.name, *map(f.shown, self.words)])
+        return " ".join([self.name, *map(f.positional_usage, self.positionals)])
 
     def own_flags(self) -> tuple[f.Flag, ...]:
         """Return the command's flags, without those that every command has."""
-        return (*self.flags, *(self.more_flags(self._import_module()) if self.more_flags else ()))
+        return (
+            *self.flags,
+            *(self.get_extra_flags(self._import_module()) if self.get_extra_flags else ()),
+        )
 
     def own_file_reader(self) -> f.ReadFile | None:
         """Return the command's own reader of -config, if it has one."""
-        return self.reads_file(self._import_module()) if self.reads_file else None
+        return self.get_file_reader(self._import_module()) if self.get_file_reader else None
 
-    def first_words(self) -> Iterable[str]:
+    def first_argument_choices(self) -> Iterable[str]:
         """Return the choices for the first argument that are known without a scheduler."""
-        return self.offers(self._import_module()) if self.offers else ()
+        return self.get_choices(self._import_module()) if self.get_choices else ()
 
     def function(self) -> Callable[[Client, Values, Output], None]:
         """Import and return the function that runs the command, which may raise EtcdMesosError."""

@@ -20,7 +20,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
 
-from .manual import LINK, plain, read, section
+from .manual import LINK, read, section, strip_markup
 from .output import Line, Output
 from .overview import summary
 
@@ -117,7 +117,7 @@ def _load_entries() -> Iterator[Entry]:
     yield from (Entry("verdict", name, meaning) for name, meaning in advice.verdicts.items())
     for finding in advice.findings:
         for name in finding.names:
-            yield Entry("finding", name, plain(finding.means), *_parse_advice(finding.do))
+            yield Entry("finding", name, strip_markup(finding.means), *_parse_advice(finding.do))
     for code in Code:
         message = advice.message(code, lambda label: label.upper().replace(" ", "_"))
         yield Entry("reason", str(code), message, *_parse_advice(advice.action(code)))
@@ -150,4 +150,4 @@ def _parse_advice(text: str) -> tuple[str, tuple[str, ...]]:
     """Return an Entry's `do` and `steps`.  Advice that is only a link becomes that section."""
     if match := re.fullmatch(rf"See {LINK.pattern}", text):
         return "", tuple(section(match[2]))
-    return plain(text), ()
+    return strip_markup(text), ()

@@ -62,7 +62,7 @@ def local_connection(path: str, environment: Mapping[str, str]) -> dict[str, str
 def _scheduler_values(settings: dict[str, Setting], environment: Mapping[str, str]) -> FlagValues:
     """Parse the scheduler's settings that locate and secure its admin interface."""
     flags = [flag for flag in scheduler_flags.FLAGS if flag.name in _ADMIN_INTERFACE_FLAGS]
-    return f.values_of(flags, settings | f.from_environment(flags, environment))
+    return f.parse_settings(flags, settings | f.from_environment(flags, environment))
 
 
 def _credentials(scheduler: FlagValues) -> Iterator[tuple[str, Setting]]:

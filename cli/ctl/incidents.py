@@ -33,11 +33,11 @@ def incidents(client: Client, values: Mapping[str, Any], output: Output) -> None
     event_ids = set(chosen[0]["events"])
     events = [event for event in client.get("events")["events"] if event["id"] in event_ids]
     event_lines = (
-        Line(f"    {line.text}", line.colour, whole=True) for line in map(event_line, events)
+        Line(f"    {line.text}", line.colour, no_wrap=True) for line in map(event_line, events)
     )
     lines = [*_report_lines(chosen[0]), Line(), Line("### Events"), Line(), *event_lines]
     output.show({"incidents": chosen, "events": events}, lines)
 
 
 def _report_lines(incident: Mapping[str, Any]) -> Iterator[Line]:
-    return (Line(text, whole=True) for text in incident["report"].splitlines())
+    return (Line(text, no_wrap=True) for text in incident["report"].splitlines())

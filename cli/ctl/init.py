@@ -20,11 +20,11 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
 
 from . import PROGRAM
-from .check import of_the_scheduler
+from .check import optional_scheduler_flags
 from .output import Line, Output
 
 FLAGS = (
-    *of_the_scheduler(shown=("master", "cluster-name", "backup-url", "mesos-role")),
+    *optional_scheduler_flags(shown=("master", "cluster-name", "backup-url", "mesos-role")),
     f.Flag("service-user", f.text, "", "user who runs the systemd units and owns the secrets",
            unset="etcd-mesos if it exists and you are root, otherwise you"),
 )  # fmt: skip
@@ -72,7 +72,7 @@ def _parse_scheduler_config(texts: FlagTexts) -> SchedulerConfig:
         name: Setting(f"-{name}", (value,) if isinstance(value, str) else value)
         for name, value in texts.items()
     }
-    return f.to_config(SchedulerConfig, f.values_of(scheduler_flags.FLAGS, settings))
+    return f.to_config(SchedulerConfig, f.parse_settings(scheduler_flags.FLAGS, settings))
 
 
 def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
@@ -112,4 +112,4 @@ def _next_steps(folder: ClusterFolder, account: Account) -> Iterator[Line]:
     yield Line()
     for heading, command in steps.items():
         yield Line(heading)
-        yield Line(f"  {shlex.join(command)}", whole=True)
+        yield Line(f"  {shlex.join(command)}", no_wrap=True)

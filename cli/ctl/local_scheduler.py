@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from etcdmesos.cli.logs import complain
+from etcdmesos.cli.logs import print_stderr
 from etcdmesos.errors import EtcdMesosError
 
 
@@ -32,7 +32,7 @@ def local_defaults(default_admin: str, etc: Path = Path("/etc")) -> dict[str, st
     except EtcdMesosError as error:
         # This is no error, because some commands work without a scheduler.
         if not _is_listening(default_admin):
-            complain(f"warning: set -config or -admin to choose a scheduler: {error}")
+            print_stderr(f"warning: set -config or -admin to choose a scheduler: {error}")
         return {}
     if connection["admin"] != default_admin and _is_listening(default_admin):
         return {}

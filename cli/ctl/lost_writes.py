@@ -101,7 +101,7 @@ def _table_lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[L
         if row["changed_since"]:
             state = "changed since"
         text = f"{kind:<12}{row['revision'] or '-':<12}{state:<17}{printable(row['key'])}"
-        yield Line(text, YELLOW if row["changed_since"] else "", whole=True)
+        yield Line(text, YELLOW if row["changed_since"] else "", no_wrap=True)
     yield Line(
         f"keys that differ from {member}: {len(writes)}; put them back with etcd-mesos-ctl "
         f"lost-writes {member} -put-back and -key, -prefix or -all"

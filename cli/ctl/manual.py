@@ -29,7 +29,7 @@ def section(address: str) -> list[str]:
     return list(_paragraphs(_section_lines(lines, anchor), page))
 
 
-def plain(text: str, page: str = "") -> str:
+def strip_markup(text: str, page: str = "") -> str:
     """Remove the markup from a text of `page`.  A link becomes the command that prints it."""
 
     def replace_link(match: re.Match[str]) -> str:
@@ -101,18 +101,18 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
     for line in [*lines, ""]:
         ends_paragraph = not line or line.startswith(("|", _INDENT, "#")) or _LIST_ITEM.match(line)
         if ends_paragraph and paragraph:
-            yield plain(paragraph, page)
+            yield strip_markup(paragraph, page)
             paragraph = ""
         if line.startswith("|"):
             cells = list(filter(None, map(str.strip, re.split(r"(?<!\\)\|", line)[1:-1])))
             if not in_table and cells:
-                yield plain(f"{', '.join(cells)}:", page)
+                yield strip_markup(f"{', '.join(cells)}:", page)
             elif "".join(cells).strip("-"):
-                yield plain(f"- {': '.join(cells)}", page)
+                yield strip_markup(f"- {': '.join(cells)}", page)
         elif line.startswith(_INDENT):
             yield line
         elif line.startswith("#"):
-            yield plain(f"{line.lstrip('# ')}:", page)
+            yield strip_markup(f"{line.lstrip('# ')}:", page)
         elif line:
             paragraph = f"{paragraph} {line.strip()}".strip()
         in_table = line.startswith("|")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.logs import complain, say
+from etcdmesos.cli.logs import print_line, print_stderr
 from etcdmesos.client.admin import Client
 from etcdmesos.client.dry_runs import DryRun
 from etcdmesos.client.errors import Refused
@@ -14,7 +14,7 @@ from etcdmesos.client.status import HEALTHY, Document
 from etcdmesos.errors import BadUsage
 
 from .confirmation import confirm, must_confirm
-from .output import Line, Output, Values, age, for_pasting
+from .output import Line, Output, Values, age, multiline_command
 
 ROLLOUT_ACTIONS = ("start", "status", "pause", "resume", "stop", "undo")
 
@@ -168,17 +168,17 @@ def move_out(client: Client, values: Values, output: Output) -> None:
     if not operation.pending:
         show_operation(operation, output)
         return
-    complain(operation.message)
+    print_stderr(operation.message)
     command = operation.wait()
     if cert_command := (client.get("status")["outside"] or {"certificate": ""})["certificate"]:
-        complain(
+        print_stderr(
             f"copy ca.crt to that machine, with the files that this command creates: {cert_command}"
         )
     if output.form != "table":
         output.show({"command": command}, [])
         return
-    for line in for_pasting(command):
-        say(line)
+    for line in multiline_command(command):
+        print_line(line)
 
 
 def move_leader(client: Client, values: Values, output: Output) -> None:

@@ -18,13 +18,13 @@ from typing import Any
 
 from attrs import frozen
 
-from etcdmesos.cli.logs import complain, say
+from etcdmesos.cli.logs import print_line, print_stderr
 from etcdmesos.units import duration
 from etcdmesos.untrusted_text import printable
 
 Values = Mapping[str, Any]
 
-HOME, REST_OF_LINE, REST = "\x1b[H", "\x1b[K", "\x1b[J"
+CURSOR_HOME, ERASE_TO_LINE_END, ERASE_TO_SCREEN_END = "\x1b[H", "\x1b[K", "\x1b[J"
 
 
 @frozen
@@ -33,7 +33,7 @@ class Line:
 
     text: str = ""
     colour: str = ""
-    whole: bool = False
+    no_wrap: bool = False
     """Whether to print the line without wrapping it, so that it can be copied and pasted."""
 
 
@@ -55,7 +55,7 @@ class Output:
         return shutil.get_terminal_size().columns if self.is_terminal else None
 
     @property
-    def redraws(self) -> bool:
+    def can_redraw(self) -> bool:
         """Return whether new output can replace the old output on the screen."""
         return self.is_terminal and self.form == "table"
 
@@ -64,43 +64,43 @@ class Output:
         if self.form == "table":
             self._print_lines(lines)
         else:
-            say_document(self.form, body)
+            print_document(self.form, body)
 
-    def follow(self, body: Any, lines: Lines) -> None:
+    def show_stream_item(self, body: Any, lines: Lines) -> None:
         """Print one item of a stream: a line of JSON, a YAML document after `---`, or `lines`."""
         if self.form == "json":
             print(json.dumps(body), flush=True)
         elif self.form == "yaml":
             print("---")
-            say_document(self.form, body)
+            print_document(self.form, body)
         else:
             self._print_lines(lines)
 
-    def note(self, text: str, *, whole: bool = False) -> None:
+    def note(self, text: str, *, no_wrap: bool = False) -> None:
         """Print a message that is not part of the result.  With JSON or YAML, it goes to stderr."""
         if self.form == "table":
-            self._print_lines([Line(text, whole=whole)])
+            self._print_lines([Line(text, no_wrap=no_wrap)])
         else:
-            complain(text)
+            print_stderr(text)
 
     def redraw(self, lines: Lines) -> None:
         """Replace the content of the terminal by `lines`."""
         width, rows_left = shutil.get_terminal_size()
-        print(HOME, end="")
+        print(CURSOR_HOME, end="")
         for line in self._wrap_lines(lines):
             rows = max(1, math.ceil(len(line.text) / width))
             if (rows_left := rows_left - rows) < 1:
                 break
-            print(end=REST_OF_LINE if rows == 1 else REST)
+            print(end=ERASE_TO_LINE_END if rows == 1 else ERASE_TO_SCREEN_END)
             self._print_line(line)
-        print(end=REST, flush=True)
+        print(end=ERASE_TO_SCREEN_END, flush=True)
 
     def _print_lines(self, lines: Lines) -> None:
         for line in self._wrap_lines(lines):
             self._print_line(line)
 
     def _print_line(self, line: Line) -> None:
-        say(line.text, line.colour if self._coloured else "")
+        print_line(line.text, line.colour if self._coloured else "")
 
     def _wrap_lines(self, lines: Lines) -> list[Line]:
         """Return `lines` wrapped to the terminal's width, or unchanged without a terminal."""
@@ -113,7 +113,7 @@ class Output:
 def wrapped(line: Line, width: int) -> list[str]:
     """Return the printable text of `line`, wrapped to `width` unless it is marked `no_wrap`."""
     text = printable(line.text)
-    if line.whole:
+    if line.no_wrap:
         return [text]
     return textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) or [""]
 
@@ -123,14 +123,14 @@ def age(since: str, now: datetime | None = None) -> str:
     return duration(((now or datetime.now(UTC)) - datetime.fromisoformat(since)).total_seconds())
 
 
-def for_pasting(command: str) -> list[str]:
+def multiline_command(command: str) -> list[str]:
     """Split a shell command into one line per option, continued with backslashes."""
     program, *options = (shlex.quote(argument) for argument in shlex.split(command))
     *continued, last = (program, *(f"  {option}" for option in options))
     return [*(f"{line} \\" for line in continued), last]
 
 
-def say_document(form: str, body: Any) -> None:
+def print_document(form: str, body: Any) -> None:
     """Print `body` as indented JSON or YAML.
 
     The text is escaped to ASCII, so that no control characters reach the terminal.

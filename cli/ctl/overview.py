@@ -17,12 +17,12 @@ from etcdmesos.client.status import LEADER
 from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.units import duration
 
-from .output import Line, age, for_pasting, wrapped
+from .output import Line, age, multiline_command, wrapped
 
 Status = Mapping[str, Any]
 """The body of /v1/status."""
 
-MEMBERS = {
+MEMBER_COLUMNS = {
     "NAME": "name",
     "HOST": "hostname",
     "ROLE": "role",
@@ -48,7 +48,9 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     On a terminal, problems that do not fit on one screen are omitted unless `verbose` is set.
     """
     top = [*summary(status, now), *_external_member_lines(status.get("outside"), width)]
-    members = [Line(), *member_table(status, MEMBERS, now, width)] if status["members"] else []
+    members = (
+        [Line(), *member_table(status, MEMBER_COLUMNS, now, width)] if status["members"] else []
+    )
     facts = [
         *_backup_facts(status, now),
         *_security_facts(status),
@@ -75,7 +77,7 @@ def _mark_gone_advice(status: Status) -> list[Line]:
     advice = status.get("mark_gone")
     if advice is None:
         return []
-    commands = (Line(f"  {command}", whole=True) for command in advice["commands"])
+    commands = (Line(f"  {command}", no_wrap=True) for command in advice["commands"])
     return [Line(advice["text"], YELLOW), *commands]
 
 
@@ -99,7 +101,7 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
         yield Line(f"WARNING: {loss['text']}", RED)
 
 
-def changes(status: Status, now: datetime) -> Iterator[Line]:
+def stable_lines(status: Status, now: datetime) -> Iterator[Line]:
     """Yield the status without the figures that change constantly, such as ages and sizes."""
     yield from summary(status)
     yield from _mark_gone_advice(status)
@@ -180,7 +182,7 @@ def _external_member_lines(external: Mapping[str, Any] | None, width: int | None
         yield Line(f"start it with: {external['start']}", YELLOW)
     elif external["start"]:
         yield Line("start it with:", YELLOW)
-        yield from (Line(part, whole=True) for part in for_pasting(external["start"]))
+        yield from (Line(part, no_wrap=True) for part in multiline_command(external["start"]))
     for member in external["may_be_stopped"]:
         location = f" at {member['client_url']}" if member["client_url"] else ""
         yield Line(f"{member['name']}{location} has left the cluster, and may be stopped")
@@ -281,7 +283,7 @@ def _member_row(status: Status, member: Mapping[str, Any], now: datetime) -> dic
         **member,
         "role": "leader" if member["leader"] else member["role"],
         "state": _member_state(status, member) if status["role"] == LEADER else "",
-        "db": None if member["db_size"] is None else size(member["db_size"]),
+        "db": None if member["db_size"] is None else format_bytes(member["db_size"]),
         "age": member["launched_at"] and age(member["launched_at"], now),
     }
 
@@ -297,7 +299,7 @@ def _member_state(status: Status, member: Mapping[str, Any]) -> str:
     return str(next(finding_names, "restarting" if member["renewal"] else member["step"]))
 
 
-def size(count: float) -> str:
+def format_bytes(count: float) -> str:
     """Format a number of bytes in B, KiB, MiB or GiB."""
     for unit in ("B", "KiB", "MiB"):
         if count < 1024:

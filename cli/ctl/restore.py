@@ -11,7 +11,7 @@ from etcdmesos.adapters import moments
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.logs import complain
+from etcdmesos.cli.logs import print_stderr
 from etcdmesos.client import restore as cluster_restore
 from etcdmesos.client.admin import Client
 from etcdmesos.client.dry_runs import DryRun
@@ -27,12 +27,12 @@ from .confirmation import confirm, must_confirm
 from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
 from .operations import show_dry_run, show_operation
 from .output import Line, Output, Values
-from .target import repository_config, with_advice
+from .target import repository_config, suggest_last_good_revision
 
 SOURCES = (LATEST,)
 """The values that shell completion offers for SOURCE."""
 FLAGS = (
-    f.Flag("at", moments.moment, None, f"the moment to restore: {moments.FORMS}",
+    f.Flag("at", moments.parse_moment, None, f"the moment to restore: {moments.FORMS}",
            unset="the snapshot, or the end of the change log for latest in a lost cluster",
            takes="MOMENT"),
     f.Flag("over-living", f.boolean, False, "restore over a running cluster, after taking an undo "
@@ -63,7 +63,7 @@ def restore(client: Client, values: Values, output: Output) -> None:
         return
     values = {**values, "source": values["source"] or LATEST}
     some_keys = values["prefix"] or values["key"] is not None
-    with with_advice(values):
+    with suggest_last_good_revision(values):
         (_restore_keys if some_keys else _restore_cluster)(client, values, output)
 
 
@@ -113,9 +113,9 @@ def _check_cluster_flags(values: Values) -> None:
         return
     for flag in backup_flags.SOURCE_FLAGS:
         if values[flag.key] and flag.name not in values["from_file"]:
-            complain(f"-{flag.name} has no effect without -prefix: set it on the scheduler")
+            print_stderr(f"-{flag.name} has no effect without -prefix: set it on the scheduler")
     if values["backup_private_key_file"] and "backup-private-key-file" not in values["from_file"]:
-        complain(
+        print_stderr(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
             "whole cluster with its own keys"
         )
@@ -142,7 +142,7 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
         if request.over_living and (
             warning := cluster_restore.repeat_warning(client.connection, request)
         ):
-            complain(warning)
+            print_stderr(warning)
         return
     preview = client.dry_run.restore(**asdict(request, recurse=False))
     # A restore reads the target again and honours -older, so it may find a backup after all.

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from etcdmesos.cli.logs import BOLD, YELLOW, complain
+from etcdmesos.cli.logs import BOLD, YELLOW, print_stderr
 from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client
 from etcdmesos.client.errors import NoAnswer, Refused
@@ -25,11 +25,11 @@ from etcdmesos.units import without_seconds
 from etcdmesos.version import VERSION
 
 from .output import Line, Output
-from .overview import Status, changes, member_table, overview, size
+from .overview import Status, format_bytes, member_table, overview, stable_lines
 
 Values = Mapping[str, Any]
 
-ADDRESSES = {
+MEMBER_COLUMNS = {
     "NAME": "name",
     "ROLE": "role",
     "STATE": "state",
@@ -40,7 +40,7 @@ ADDRESSES = {
 """The columns of `members`."""
 
 
-VOLUMES = {"MEMBER": "member", "HOST": "hostname", "SIZE": "size", "STATE": "state"}
+VOLUME_COLUMNS = {"MEMBER": "member", "HOST": "hostname", "SIZE": "size", "STATE": "state"}
 
 
 def status(client: Client, values: Values, output: Output) -> None:
@@ -52,7 +52,7 @@ def status(client: Client, values: Values, output: Output) -> None:
     if not values["watch"]:
         body = client.get("status")
         output.show(body, lines(body))
-    elif output.redraws:
+    elif output.can_redraw:
         _redraw(client, lines, output)
     else:
         _follow(client, lines, output)
@@ -66,7 +66,7 @@ def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Outpu
     """
     output.redraw(lines(client.get("status")))
     while True:
-        time.sleep(AGAIN)
+        time.sleep(POLL_SECONDS)
         try:
             output.redraw(lines(client.get("status")))
         except (NoAnswer, Refused) as error:
@@ -78,13 +78,15 @@ def _follow(client: Client, lines: Callable[[Status], list[Line]], output: Outpu
     previous: set[str] = set()
     for message in client.connection.follow("status"):
         if message.kind == "cut":
-            complain(f"{message.body}: trying again")
+            print_stderr(f"{message.body}: trying again")
             continue
         now = datetime.now(UTC)
-        current = {without_seconds(line.text): line for line in changes(message.body, now)}
+        current = {without_seconds(line.text): line for line in stable_lines(message.body, now)}
         new = (line for text, line in current.items() if text not in previous)
         stamped = (Line(f"{now.isoformat(timespec='seconds')} {x.text}", x.colour) for x in new)
-        output.follow(message.body, stamped if previous else [*lines(message.body), Line()])
+        output.show_stream_item(
+            message.body, stamped if previous else [*lines(message.body), Line()]
+        )
         previous = set(current)
 
 
@@ -92,7 +94,8 @@ def members(client: Client, _values: Values, output: Output) -> None:
     """Print one line for each member."""
     body = client.get("status")
     output.show(
-        {"members": body["members"]}, member_table(body, ADDRESSES, datetime.now(UTC), output.width)
+        {"members": body["members"]},
+        member_table(body, MEMBER_COLUMNS, datetime.now(UTC), output.width),
     )
 
 
@@ -102,10 +105,10 @@ def volumes(client: Client, _values: Values, output: Output) -> None:
     entries = document.get("volumes", [])
     if entries:
         rows = [
-            {**volume, "size": size(volume["size"] << 20), "state": _volume_state(volume)}
+            {**volume, "size": format_bytes(volume["size"] << 20), "state": _volume_state(volume)}
             for volume in entries
         ]
-        head, *body = table(rows, VOLUMES, output.width).split("\n")
+        head, *body = table(rows, VOLUME_COLUMNS, output.width).split("\n")
         lines = [Line(head, BOLD), *map(Line, body)]
     elif document.get("knows_cluster", True):
         lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
@@ -134,9 +137,9 @@ def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
         return
     for message in client.connection.follow("event"):
         if message.kind == "cut":
-            complain(f"{message.body}: trying again")
+            print_stderr(f"{message.body}: trying again")
         elif matches(message.body):
-            output.follow(message.body, [event_line(message.body)])
+            output.show_stream_item(message.body, [event_line(message.body)])
 
 
 def _event_filter(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
@@ -163,8 +166,8 @@ def event_line(event: Mapping[str, Any]) -> Line:
     return Line(text, YELLOW if event["warning"] else "")
 
 
-WRITERS = ("executor", "etcd")
-AGAIN = 1.0
+LOG_SOURCES = ("executor", "etcd")
+POLL_SECONDS = 1.0
 """Seconds between two requests of a command that keeps running."""
 
 
@@ -172,7 +175,7 @@ def logs(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """Print the last lines of a member's executor and etcd logs.  With -f, keep following them."""
     readers = {
         program: _LogReader(client, values["name"], program, values["before"])
-        for program in WRITERS
+        for program in LOG_SOURCES
     }
     # Every task has an executor log, so a failure to read that one ends the command.
     new_lines = {"executor": readers["executor"].read_new()}
@@ -183,15 +186,21 @@ def logs(client: Client, values: Mapping[str, Any], output: Output) -> None:
     if not values["follow"]:
         output.show(
             new_lines,
-            [Line(f"{program:<8} {line}") for program in WRITERS for line in new_lines[program]],
+            [
+                Line(f"{program:<8} {line}")
+                for program in LOG_SOURCES
+                for line in new_lines[program]
+            ],
         )
         return
     while True:
         for program, lines in new_lines.items():
             for line in lines:
-                output.follow({"of": program, "line": line}, [Line(f"{program:<8} {line}")])
-        time.sleep(AGAIN)
-        new_lines = {program: _poll_log(readers[program]) for program in WRITERS}
+                output.show_stream_item(
+                    {"of": program, "line": line}, [Line(f"{program:<8} {line}")]
+                )
+        time.sleep(POLL_SECONDS)
+        new_lines = {program: _poll_log(readers[program]) for program in LOG_SOURCES}
 
 
 def _poll_log(log: _LogReader) -> list[str]:
@@ -204,7 +213,7 @@ def _poll_log(log: _LogReader) -> list[str]:
     except (NoAnswer, Refused) as error:
         if str(error) != log.last_error:
             log.last_error = str(error)
-            complain(f"{error}: trying again")
+            print_stderr(f"{error}: trying again")
         return []
 
 
@@ -287,7 +296,7 @@ def _report_files(
     for path in ("events", "incidents", "backups", "record", "measurements"):
         yield f"{path}.json", partial(read_json, path)
     for member in status["members"]:
-        for program in WRITERS:
+        for program in LOG_SOURCES:
             yield f"logs/{member['name']}.{program}.log", partial(read_log, member["name"], program)
 
 

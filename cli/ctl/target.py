@@ -25,7 +25,7 @@ Config = TypeVar("Config", bound=RepositoryConfig)
 _flag = f.FlagsOf(RepositoryConfig)
 
 _GROUP = "Reading backups"
-PLACE_FLAGS = f.group(
+LOCATION_FLAGS = f.group(
     _GROUP,
     *backup_flags.TARGET_FLAGS,
     backup_flags.PRIVATE_KEY_FILE,
@@ -35,7 +35,7 @@ PLACE_FLAGS = f.group(
 )  # fmt: skip
 READING_FLAGS = f.group(
     _GROUP,
-    *PLACE_FLAGS,
+    *LOCATION_FLAGS,
     _flag("seconds", f.duration, "timeout for reading a backup"),
     _flag("work-dir", f.text, "directory to restore in", unset="a temporary directory"),
 )  # fmt: skip
@@ -60,7 +60,7 @@ def repository_config(config_class: type[Config], client: Client, values: Values
 
 def _is_on_other_server(source: str, url: TargetUrl) -> bool:
     is_remote = "://" in source and not source.startswith("file:")
-    return is_remote and not url.same_place(TargetUrl.parse(source.rpartition("/")[0]))
+    return is_remote and not url.may_share_credentials(TargetUrl.parse(source.rpartition("/")[0]))
 
 
 def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) -> bool:
@@ -76,7 +76,7 @@ def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) ->
 
 
 @contextmanager
-def with_advice(values: Values) -> Iterator[None]:
+def suggest_last_good_revision(values: Values) -> Iterator[None]:
     """If the change log is damaged, add the command for its last good revision to the error."""
     try:
         yield

@@ -27,7 +27,7 @@ def units(_client: Client, values: FlagValues, output: Output) -> None:
             f"cannot find scheduler.yaml or proxy.yaml in {folder}: name a folder from init"
         )
     results = {str(service.unit): service.update_unit() for service in services}
-    lines = [Line(f"{result:<11}{unit}", whole=True) for unit, result in results.items()]
+    lines = [Line(f"{result:<11}{unit}", no_wrap=True) for unit, result in results.items()]
     if "updated" in results.values():
         lines += [
             Line("If you had edited a unit, copy your changes from UNIT.old with systemctl edit."),
@@ -53,4 +53,4 @@ def _read_config(flags: Sequence[f.Flag], path: Path) -> tuple[FlagValues, FlagT
         name: setting.texts[0] if len(setting.texts) == 1 else setting.texts
         for name, setting in settings.items()
     }
-    return f.values_of(flags, settings), texts
+    return f.parse_settings(flags, settings), texts

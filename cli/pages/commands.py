@@ -36,7 +36,7 @@ def page() -> str:
         if name == ctl.PROGRAM:
             blocks += _ctl_command_blocks(tables)
         if name == local.PROGRAM:
-            exceptions = md.code_list(f"-{flag}" for flag in local.NOT_PASSED_ON)
+            exceptions = md.code_list(f"-{flag}" for flag in local.EXCLUDED_FLAG_NAMES)
             blocks.append(md.paragraph(f"{_ACCEPTS_SCHEDULER_FLAGS} except {exceptions}."))
         if name == sim.PROGRAM:
             report = "[what that configuration survives](../library/survival.md)"
@@ -57,7 +57,7 @@ def _flag_blocks(heading: str, flags: Iterable[Flag], tables: FlagTables) -> Ite
 def _ctl_command_blocks(tables: FlagTables) -> Iterator[str]:
     yield "Every command accepts the flags above."
     yield ctl.EXIT_STATUSES
-    for title, commands in ctl.TASKS.items():
+    for title, commands in ctl.COMMAND_GROUPS.items():
         yield f"### {title}"
         yield md.table(("command", "what it does"), map(_command_row, commands))
     yield from tables.groups(_visible(flag for c in ctl.COMMANDS for flag in c.own_flags()))

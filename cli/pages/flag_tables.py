@@ -7,16 +7,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from etcdmesos.cli import ctl
-from etcdmesos.cli.flags import Flag, boolean, wanted
-from etcdmesos.cli.flags import default as default_of
+from etcdmesos.cli.flags import Flag, boolean, value_placeholder
+from etcdmesos.cli.flags import default_text as default_of
 
 from . import markdown as md
 
 _ACTIONS = "|".join(
     re.escape(f"{command.name} {action}")
     for command in ctl.COMMANDS
-    if command.words == ("action",)
-    for action in command.first_words()
+    if command.positionals == ("action",)
+    for action in command.first_argument_choices()
 )
 _LITERAL = re.compile(
     rf"""(?<![\w`])                    # a whole word
@@ -74,4 +74,4 @@ def _row(flag: Flag) -> tuple[str, ...]:
         return f"`{usage}`", "", description
     default = default_of(flag)
     default = help_as_markdown(default) if flag.unset or not default else f"`{default}`"
-    return f"`{usage}={wanted(flag)}`", default, description
+    return f"`{usage}={value_placeholder(flag)}`", default, description

@@ -25,6 +25,8 @@ def page(path: Path) -> str:
 
 def _rows() -> Iterator[tuple[str, ...]]:
     for operation in OPERATIONS:
-        parameters = ".  ".join(f"`{name}`: {text}" for name, text in operation.about.items())
+        parameters = ".  ".join(
+            f"`{name}`: {text}" for name, text in operation.descriptions.items()
+        )
         dry_run = "yes" if operation.dry_run else ""
         yield f"`{operation.name}`", operation.summary, parameters, dry_run

@@ -15,7 +15,7 @@ from pathlib import Path
 from etcdmesos.adapters.secret_file import COMMENT, SecretFile, read_secret
 from etcdmesos.errors import BadUsage
 
-SHORTEST = 16
+MIN_TOKEN_LENGTH = 16
 """The minimum number of characters, because a shorter token can be guessed."""
 
 
@@ -35,15 +35,15 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
     tokens = dict[str, str]()
     for line in lines:
         name, _, token = line.partition(":")
-        has_name = _NAME.fullmatch(name) is not None and len(token) >= SHORTEST
-        if _COMMENTED_NAME.fullmatch(name) and len(token) >= SHORTEST:
+        has_name = _NAME.fullmatch(name) is not None and len(token) >= MIN_TOKEN_LENGTH
+        if _COMMENTED_NAME.fullmatch(name) and len(token) >= MIN_TOKEN_LENGTH:
             raise BadUsage(f"-{flag}={path}: its only line is a comment ({COMMENT})")
         if len(lines) == 1 and not has_name:
             return {"": checked_token(line, f"-{flag}={path}")}
         if not has_name or name in tokens:
             raise BadUsage(
                 f"-{flag}={path}: each line must be name:token, with a unique name and a token of "
-                f"at least {SHORTEST} characters"
+                f"at least {MIN_TOKEN_LENGTH} characters"
             )
         tokens[name] = checked_token(token, f"-{flag}={path}, {name}")
     return tokens
@@ -99,9 +99,10 @@ def checked_token(text: str, origin: str) -> str:
     if "\n" in token:
         raise BadUsage(f"{origin}: contains several lines: use a file with only your own token")
     visible = token.isascii() and token.isprintable() and " " not in token
-    if not visible or len(token) < SHORTEST:
+    if not visible or len(token) < MIN_TOKEN_LENGTH:
         raise BadUsage(
-            f"{origin}: must contain a token of at least {SHORTEST} ASCII characters without spaces"
+            f"{origin}: must contain a token of at least {MIN_TOKEN_LENGTH} ASCII characters "
+            "without spaces"
         )
     return token
 

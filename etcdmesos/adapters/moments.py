@@ -32,7 +32,7 @@ _LARGEST_REVISION = 2**63 - 1
 
 
 @frozen(kw_only=True)
-class Typed:
+class ParsedMoment:
     """A parsed moment, with an explanation for the user."""
 
     moment: Moment
@@ -62,7 +62,9 @@ class ClockChange(ValueError):
         self.near = near
 
 
-def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -> Typed:
+def parse_moment(
+    text: str, *, now: float | None = None, zone: tzinfo | None = None
+) -> ParsedMoment:
     """Parse `text` as a revision or a time, relative to the Unix time `now`.  Raises ValueError.
 
     A time without a zone is in `zone`, by default this machine's.
@@ -70,11 +72,11 @@ def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -
     text = text.strip()
     now = time.time() if now is None else now  # noqa: TID251
     if text.lower() == "end":
-        return Typed(moment=END)
+        return ParsedMoment(moment=END)
     if text.isascii() and text.isdecimal():
         if len(text) > 19 or not 0 < int(text) <= _LARGEST_REVISION:
             raise ValueError(f"there is no revision {text:.40}: the first one is 1")
-        return Typed(moment=Moment(revision=int(text)))
+        return ParsedMoment(moment=Moment(revision=int(text)))
     if (match := _AGO.fullmatch(text)) and (
         seconds := _parse_duration(match[1] or match[2])
     ) is not None:
@@ -90,7 +92,7 @@ def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -
     raise UnknownForm(f"'{text:.60}' is not a point in time: use {FORMS}")
 
 
-def bound(text: str, *, now: float | None = None) -> Typed:
+def parse_range_bound(text: str, *, now: float | None = None) -> ParsedMoment:
     """Parse one end of a time range.  Unlike `parse_moment`, accept a bare duration or date.
 
     1h means an hour ago, and a date means the start of that day.
@@ -98,7 +100,7 @@ def bound(text: str, *, now: float | None = None) -> Typed:
     text = text.strip()
     if _DATE.fullmatch(text):
         text += " 00:00"
-    return moment(text if _parse_duration(text) is None else f"-{text}", now=now)
+    return parse_moment(text if _parse_duration(text) is None else f"-{text}", now=now)
 
 
 def start_time(text: str) -> float:
@@ -110,7 +112,7 @@ def start_time(text: str) -> float:
         seconds = units.seconds(text)
         return time.time() - seconds if seconds else 0.0  # noqa: TID251
     with suppress(UnknownForm):
-        if unix_time := bound(text).moment.time:
+        if unix_time := parse_range_bound(text).moment.time:
             return unix_time
     raise UnknownForm(f"'{text:.60}' is not a time: use 2h, 14:02, 2026-12-24 or @UNIXTIME")
 
@@ -123,17 +125,17 @@ def _parse_duration(text: str) -> float | None:
         return None
 
 
-def _from_unix_time(text: str, unix_time: float, interpretation: str) -> Typed:
+def _from_unix_time(text: str, unix_time: float, interpretation: str) -> ParsedMoment:
     """Check the range of `unix_time`, and return it with a sentence on how `text` was read."""
     unix_time = round(unix_time, 3)
     if not 0 < unix_time < units.YEAR_10000:
         raise ValueError(f"'{text:.60}' is not between the years 1970 and 9999")
     parsed = Moment(time=unix_time)
     display_text = text.removeprefix("-")
-    return Typed(moment=parsed, meaning=f"{display_text} {interpretation} is {parsed} (UTC)")
+    return ParsedMoment(moment=parsed, meaning=f"{display_text} {interpretation} is {parsed} (UTC)")
 
 
-def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | None) -> Typed:
+def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | None) -> ParsedMoment:
     """Convert a match of _TIME.  A time without a date means its most recent occurrence.
 
     Raises ValueError, also if a daylight saving change skipped or repeated that time.

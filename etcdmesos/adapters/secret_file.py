@@ -52,7 +52,7 @@ def read_user(flag: str, path: str) -> tuple[str, str]:
     return user, password
 
 
-def read_secret_of(principal: str, flag: str, path: str) -> str:
+def read_principal_secret(principal: str, flag: str, path: str) -> str:
     """Return the secret of a Mesos principal from the file `path`.  Raises BadUsage.
 
     The file holds the bare secret, or uses a Mesos credentials format: `principal secret`, or JSON.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from attrs import field, frozen
 
 from etcdmesos.adapters.admin_tokens import checked_token, read_token
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.client import closure, outcomes
 from etcdmesos.client.connection import NO_TOKEN, Connection, Schedulers, Token, admin_address
 from etcdmesos.client.dry_runs import DryRuns
@@ -266,6 +266,6 @@ def _token(config: ClientConfig) -> Token:
 
 def _tls_identity(ca_file: str) -> IdentityProvider | None:
     try:
-        return of_files(ca_file, "", "") if ca_file else None
+        return identity_from_files(ca_file, "", "") if ca_file else None
     except BadUsage as error:
         raise BadUsage(f"-admin-ca-file={error}") from None

@@ -152,9 +152,9 @@ def verify_moment(selection: Selection, etcd: EtcdPrograms | None) -> Rebuilt:
 @contextmanager
 def _tools(selection: Selection, paths: EtcdPrograms) -> Iterator[Tools]:
     """Yield the tools for a test restore, and add the backup's name to its failure."""
-    etcd = programs.binary("etcd-bin", paths.etcd_bin, "etcd", Path())
+    etcd = programs.find_binary("etcd-bin", paths.etcd_bin, "etcd", Path())
     version = programs.etcd_version(etcd)
-    tool = programs.restorer(
+    tool = programs.find_restore_tool(
         etcd, version, etcdutl_bin=paths.etcdutl_bin, etcdctl_bin=paths.etcdctl_bin
     )
     if tool is None:

@@ -7,7 +7,7 @@ from contextlib import closing
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https
+from etcdmesos.adapters.mesos.http import MasterAddress, https_hint
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.client.admin import Client
@@ -77,7 +77,7 @@ def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramew
         return _read_frameworks(config)
     except Unreadable as error:
         may_retry = try_https and not config.mesos_ca_file
-        if not (may_retry and perhaps_https(MasterAddress.parse(config.master), str(error))):
+        if not (may_retry and https_hint(MasterAddress.parse(config.master), str(error))):
             raise
     return _read_frameworks(evolve(config, master=f"https://{config.master}"))
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.etcd.keys import Keys, put_back
+from etcdmesos.adapters.etcd.keys import KeyClient, put_back
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.keys import KeyRestoreOptions, key_text
 from etcdmesos.backups.source import LATEST
@@ -90,7 +90,7 @@ class KeyRestorePlan:
     def __init__(
         self,
         connection: Connection,
-        keys: Keys,
+        keys: KeyClient,
         source: str,
         snapshot: Path,
         wanted: KeyRestoreOptions,

@@ -12,10 +12,10 @@ from typing import Self
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, identity_from_files
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError
-from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.adapters.secret_file import read_user
@@ -119,7 +119,7 @@ def comparing(snapshot: Path, name: str, advice: str = "") -> Iterator[Database]
         raise KeyRestoreFailed(f"etcd: {error}{advice}") from None
 
 
-def cluster_keys(status: Status, config: KeysConfig) -> Keys:
+def cluster_keys(status: Status, config: KeysConfig) -> KeyClient:
     """Return access to the keys through the serving members.  Raises BadUsage and NotServing."""
     urls, tls_identity = status.endpoints(), _tls_identity(config)
     if tls_identity is None and urls[0].startswith("https:"):
@@ -131,7 +131,9 @@ def cluster_keys(status: Status, config: KeysConfig) -> Keys:
     if tls_identity is not None:
         # During a migration to TLS, members accept both, but etcd 3.4 may respond only over TLS.
         urls = [*(re.sub("^http:", "https:", url) for url in urls), *urls]
-    return Keys([Gateway(url, REQUEST_SECONDS, user, tls_identity) for url in dict.fromkeys(urls)])
+    return KeyClient(
+        [Gateway(url, REQUEST_SECONDS, user, tls_identity) for url in dict.fromkeys(urls)]
+    )
 
 
 def _tls_identity(config: KeysConfig) -> IdentityProvider | None:
@@ -142,7 +144,7 @@ def _tls_identity(config: KeysConfig) -> IdentityProvider | None:
         return _temporary_identity(config)
     if not all(files):
         raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
-    return of_files(*files)
+    return identity_from_files(*files)
 
 
 def _temporary_identity(config: KeysConfig) -> IdentityProvider:

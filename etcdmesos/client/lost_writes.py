@@ -14,7 +14,7 @@ from pathlib import Path
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.etcd.keys import Keys, write
+from etcdmesos.adapters.etcd.keys import KeyClient, write_differences
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups import lost_writes as comparison
 from etcdmesos.backups.keys import Difference, Names, Progress, key_text
@@ -112,7 +112,7 @@ class LostWritesPlan:
     base_revision: int
     """The revision from which the current cluster started."""
     _snapshot: Path
-    _cluster: Keys = field(repr=False)
+    _cluster: KeyClient = field(repr=False)
     _reporter: Reporter = field(repr=False)
     _prefix: bytes
     _keys: frozenset[bytes] | None
@@ -152,9 +152,11 @@ class LostWritesPlan:
         with comparing(self._snapshot, f"the snapshot of {self.member}", REPEAT) as database:
             due: Iterable[Difference] = self._due(database, changed, progress.skipped)
             if before_writing is not None and (due := list(due)):
-                trial = write(due, self._cluster, deepcopy(progress), notifier(None), dry_run=True)
+                trial = write_differences(
+                    due, self._cluster, deepcopy(progress), notifier(None), dry_run=True
+                )
                 before_writing(KeyChanges(**key_changes(trial)))
-            write(due, self._cluster, progress, notifier(on_progress), dry_run=dry_run)
+            write_differences(due, self._cluster, progress, notifier(on_progress), dry_run=dry_run)
         return RecoveredWrites(**key_changes(progress), changed_since=KeyNames.of(changed))
 
     def _due(self, database: Database, changed: Names, leased: Names) -> Iterator[Difference]:
@@ -184,7 +186,7 @@ class LostWritesPlan:
     def _with_prefix(self, database: Database, prefix: bytes) -> Iterator[comparison.LostWrite]:
         if database.facts.revision <= self.base_revision:
             return iter(())  # keys that it lacks came from the change log, and were not deleted
-        former, current = database.newest(prefix), self._cluster.below(prefix)
+        former, current = database.newest(prefix), self._cluster.read_prefix(prefix)
         return comparison.lost_writes(former, current, self.base_revision)
 
 

@@ -31,21 +31,21 @@ from etcdmesos.config.target import private_keys, target_access
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso_ms
 
-At = int | datetime | str | moments.Typed
+At = int | datetime | str | moments.ParsedMoment
 """A moment: a revision, a time, or any text that the flag -at accepts."""
 
 
-def parse_moment(at: At | None) -> moments.Typed | None:
+def parse_moment(at: At | None) -> moments.ParsedMoment | None:
     """Resolve `at` now.  A time without a zone is local time.  Raises BadUsage."""
-    if at is None or isinstance(at, moments.Typed):
+    if at is None or isinstance(at, moments.ParsedMoment):
         return at
     try:
-        return moments.moment(str(at))
+        return moments.parse_moment(str(at))
     except ValueError as error:
         raise BadUsage(f"-at: {error}") from None
 
 
-def report_moment(reporter: Reporter, at: moments.Typed | None) -> Moment | None:
+def report_moment(reporter: Reporter, at: moments.ParsedMoment | None) -> Moment | None:
     """Return the moment, and report how a time was interpreted."""
     if at is not None and at.meaning:
         reporter.info(at.meaning)
@@ -173,7 +173,7 @@ def select(
     connection: Connection,
     location: Location,
     name: str,
-    at: moments.Typed | None,
+    at: moments.ParsedMoment | None,
     *,
     snapshot_alone: bool = False,
     living: bool = False,

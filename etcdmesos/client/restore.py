@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.moments import Typed
+from etcdmesos.adapters.moments import ParsedMoment
 from etcdmesos.backups.manifest import is_backup_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup
@@ -35,7 +35,7 @@ class RestoreRequest:
     """The arguments of a restore."""
 
     source: str
-    at: Typed | None = field(converter=parse_moment)
+    at: ParsedMoment | None = field(converter=parse_moment)
     older: bool
     over_living: bool
     without_leased: bool

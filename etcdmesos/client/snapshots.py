@@ -8,10 +8,10 @@ from pathlib import Path
 
 from etcdmesos.adapters.backups.age import NotDecrypted
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
-from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
-from etcdmesos.adapters.backups.repository import named
+from etcdmesos.adapters.backups.rebuild import NotInSnapshot, rewind_snapshot
+from etcdmesos.adapters.backups.repository import file_url_path
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
-from etcdmesos.adapters.moments import Typed
+from etcdmesos.adapters.moments import ParsedMoment
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX, is_backup_name
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import LATEST, SNAPSHOT_ONLY_NOTICE
@@ -27,7 +27,7 @@ BLOCK_BYTES = 1024 * 1024
 
 @contextmanager
 def source_snapshot(
-    connection: Connection, config: RepositoryConfig, source: str, at: Typed | None = None
+    connection: Connection, config: RepositoryConfig, source: str, at: ParsedMoment | None = None
 ) -> Iterator[Path]:
     """Yield the snapshot of the file or backup `source`, at the moment `at` if there is one."""
     with ExitStack() as cleanup:
@@ -41,7 +41,7 @@ def source_snapshot(
             return
         try:
             with scratch_file(config, cleanup) as path:
-                snapshot = move_back(plain, path, moment)
+                snapshot = rewind_snapshot(plain, path, moment)
         except NotInSnapshot as error:
             raise NoBackup(f"{source} {error}") from None
         connection.reporter.info(f"revision {snapshot.revision}, from {source}")
@@ -52,7 +52,7 @@ def _fetch(
     connection: Connection,
     config: RepositoryConfig,
     source: str,
-    at: Typed | None,
+    at: ParsedMoment | None,
     cleanup: ExitStack,
 ) -> Path:
     location, name = locate_source(connection, config, source)
@@ -69,7 +69,7 @@ def local_path(source: str, *, at_moment: bool) -> Path | None:
     """Return the file that `source` names, or None if it means a backup in a cluster's folder."""
     if not source.startswith("file://"):
         return None
-    path, last = named(source.removeprefix("file://")), source.rpartition("/")[2]
+    path, last = file_url_path(source.removeprefix("file://")), source.rpartition("/")[2]
     if at_moment and is_backup_name(path.stem) and path.with_suffix(MANIFEST_SUFFIX).exists():
         return None
     return path if path.exists() or not (last == LATEST or is_backup_name(last)) else None
@@ -96,8 +96,8 @@ def check_snapshot(path: Path) -> None:
     try:
         with path.open("rb") as file:
             while block := file.read(BLOCK_BYTES):
-                digest.take(block)
+                digest.update(block)
     except OSError as error:
         raise BadUsage(f"file://{path}: {error.strerror}") from None
-    if not digest.sound:
+    if not digest.is_intact:
         raise BadUsage(f"file://{path}: the snapshot is incomplete or damaged: its hash is wrong")

@@ -10,7 +10,7 @@ import json
 
 from kazoo.exceptions import KazooException, NoNodeError
 
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.http.client import Limits, RequestFailed, connected, reason_of
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
@@ -18,7 +18,7 @@ from etcdmesos.adapters.zookeeper.client import (
     ZooKeeperSession,
     ZooKeeperTls,
     ZooKeeperUrl,
-    words,
+    describe_zk_error,
 )
 from etcdmesos.client.connection import addresses
 from etcdmesos.client.errors import NoAnswer
@@ -47,7 +47,7 @@ class ZooKeeperSchedulers:
         except NotConnected as error:
             raise NoAnswer(f"{self._url}: {error}{self._tls_failure()}") from None
         except (AnswerLost, KazooException) as error:
-            raise NoAnswer(f"{self._url}: {words(error, LOGIN_ADVICE)}") from None
+            raise NoAnswer(f"{self._url}: {describe_zk_error(error, LOGIN_ADVICE)}") from None
 
     def clusters(self) -> dict[str, str]:
         """Return each cluster's URL by its framework's name.  Raises NoAnswer and BadUsage."""
@@ -58,7 +58,7 @@ class ZooKeeperSchedulers:
                 return {path.rpartition("/")[2]: self._text}
             below = [name for name in sorted(names) if ELECTION in self._children(f"{path}/{name}")]
         except (NotConnected, AnswerLost, KazooException) as error:
-            raise NoAnswer(f"{self._url}: {words(error, LOGIN_ADVICE)}") from None
+            raise NoAnswer(f"{self._url}: {describe_zk_error(error, LOGIN_ADVICE)}") from None
         return {name: f"{self._text.rstrip('/')}/{name}" for name in below}
 
     def __str__(self) -> str:
@@ -74,7 +74,9 @@ class ZooKeeperSchedulers:
             return ""
         url, limits = f"https://{self._url.hosts[0]}", Limits(total=TLS_PROBE_SECONDS)
         try:
-            with connected(url, limits=limits, tls_identity=of_files(*self._files)) as connection:
+            with connected(
+                url, limits=limits, tls_identity=identity_from_files(*self._files)
+            ) as connection:
                 # A client certificate is checked after the handshake; if it is accepted, the server
                 # waits for us.
                 connection.settimeout(TLS_PROBE_SECONDS)

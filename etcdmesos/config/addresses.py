@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 from attrs import frozen
 
-from etcdmesos.adapters.http.listen_socket import numeric
+from etcdmesos.adapters.http.listen_socket import listen_ip_address
 from etcdmesos.adapters.http.own_address import address_towards, address_towards_any
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
@@ -35,7 +35,7 @@ def choose_addresses(config: SchedulerConfig, detector: MasterDetector) -> Addre
     listen = configured or _own_address(config, detector)
     if config.advertise_address:
         return Addresses(listen=listen, advertised=config.advertise_address.strip("[]"))
-    advertised, resolved = listen, numeric(listen)
+    advertised, resolved = listen, listen_ip_address(listen)
     if resolved and ip_address(resolved).is_unspecified:
         advertised = resolved = _own_address(config, detector)
     for warning in loopback_warnings(configured, advertised, resolved):

@@ -156,7 +156,7 @@ def _at_moment(restore: RestoreSettings, text: str) -> RestoreSettings:
     if not text or restore.source is None:
         return restore
     try:
-        typed = moments.moment(text)
+        typed = moments.parse_moment(text)
     except moments.ClockChange as error:
         # That depends on the day, and must not keep an existing cluster's scheduler from starting.
         source = evolve(restore.source, at=error.near)

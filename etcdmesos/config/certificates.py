@@ -16,7 +16,7 @@ from etcdmesos.adapters.certificates.identity import (
     Identity,
     IdentityProvider,
     TrialMember,
-    of_files,
+    identity_from_files,
 )
 from etcdmesos.certificates.contents import (
     DAY,
@@ -57,7 +57,7 @@ class Certificates:
         authority = ca.Authority.read(config.ca_cert_file, config.ca_key_file)
         if run_mode(config) is RunMode.RUN:
             _check_member_certificates(config, authority)
-        tls_identity = ca.signed_by_itself(
+        tls_identity = ca.self_renewing_identity(
             authority,
             f"scheduler of {config.cluster_name}"[:MAX_NAME_LENGTH],
             members_name(config.framework),
@@ -95,7 +95,7 @@ def _check_member_certificates(config: SchedulerConfig, authority: Authority) ->
         domain=config.certificate_domain,
     )
     try:
-        authority.try_out(trial)
+        authority.check_accepted(trial)
     except NotAccepted as error:
         raise BadUsage(
             f"-ca-cert-file={certificate}: members would reject each other's certificates from "
@@ -109,7 +109,7 @@ def _external_identity(
 ) -> IdentityProvider | None:
     """Return the identity in the -adopt-… files, completed by the scheduler's own."""
     files = tls_files("adopt", config.adopt_ca_file, config.adopt_cert_file, config.adopt_key_file)
-    from_files = of_files(*files, keep_valid=True) if files else None
+    from_files = identity_from_files(*files, keep_valid=True) if files else None
     if own_identity is None or config.adopt_cert_file:
         return from_files
 
@@ -130,12 +130,14 @@ def admin_identity(authority: Authority, listen: str, advertised: str) -> Identi
     local_names = (socket.gethostname(), socket.getfqdn(), "localhost", "127.0.0.1", "::1")
     contents = partial(scheduler_contents, now=now, lifetime=authority.until - now)
     try:
-        authority.try_out(contents(hosts=(advertised,)))
+        authority.check_accepted(contents(hosts=(advertised,)))
     except NotAccepted as error:
         raise BadUsage(
             f"-admin-tls: the CA in -ca-cert-file is not allowed to sign for {advertised}: {error}"
         ) from None
-    issued = authority.issue(authority.fitting(contents(hosts=(listen, advertised, *local_names))))
+    issued = authority.issue(
+        authority.without_forbidden_names(contents(hosts=(listen, advertised, *local_names)))
+    )
     return Identity(
         authorities=authority.certificates, certificate=issued.certificate, key=issued.key
     )

@@ -8,10 +8,10 @@ from typing import Self
 
 from attrs import evolve, field, frozen
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
 from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector, ZooKeeperMaster
-from etcdmesos.adapters.secret_file import SecretFile, read_secret_of, read_user
+from etcdmesos.adapters.secret_file import SecretFile, read_principal_secret, read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
 from etcdmesos.config.field_types import check_types
@@ -149,7 +149,7 @@ class MasterAccess:
             master=str(url) if url else _master_address(config),
             zookeeper=url,
             credentials=credentials,
-            tls_identity=of_files(*mesos, keep_valid=True) if mesos else None,
+            tls_identity=identity_from_files(*mesos, keep_valid=True) if mesos else None,
             zookeeper_login=login,
             zookeeper_tls=ZooKeeperTls(*zookeeper) if zookeeper else None,
             session_timeout=config.zk_session_timeout_seconds,
@@ -164,7 +164,9 @@ class MasterAccess:
         secure = self.tls_identity is not None
         if self.zookeeper is None:
             return FixedMaster(self.master, secure=secure)
-        detector = ZooKeeperMaster(sessions.of(self.zookeeper), self.zookeeper.path, secure=secure)
+        detector = ZooKeeperMaster(
+            sessions.session_for(self.zookeeper), self.zookeeper.path, secure=secure
+        )
         detector.start()
         return detector
 
@@ -174,5 +176,5 @@ def _credentials(config: MasterConfig) -> Credentials | None:
     if not path:
         return None
     flag = "mesos-authentication-secret-file"
-    secret = SecretFile(flag, path, partial(read_secret_of, principal, flag, path))
+    secret = SecretFile(flag, path, partial(read_principal_secret, principal, flag, path))
     return Credentials(principal=principal, secret=secret.current(), reread=secret.current)

@@ -42,7 +42,7 @@ def find_programs(config: SchedulerConfig, certificates: Certificates) -> Progra
     version = programs.etcd_version(etcd)
     with ThreadPoolExecutor(1, "find-restorer") as pool:
         search = pool.submit(
-            programs.restorer,
+            programs.find_restore_tool,
             etcd,
             version,
             etcdutl_bin=config.etcdutl_bin,
@@ -56,7 +56,7 @@ def find_programs(config: SchedulerConfig, certificates: Certificates) -> Progra
         )
     # pip installs the executor beside Python.
     python_folder = Path(sys.executable).parent
-    executor = programs.binary(
+    executor = programs.find_binary(
         "executor-bin", config.executor_bin, EXECUTOR, own_folder(), python_folder
     )
     return ProgramSet(executor=executor, etcd=etcd, etcd_version=version, restorer=restorer)
@@ -64,7 +64,7 @@ def find_programs(config: SchedulerConfig, certificates: Certificates) -> Progra
 
 def find_etcd(path: str) -> Path:
     """Return the etcd at `path`, or else the default one.  Raises BadUsage."""
-    return programs.binary("etcd-bin", path, "etcd", own_folder())
+    return programs.find_binary("etcd-bin", path, "etcd", own_folder())
 
 
 def own_folder() -> Path:
@@ -76,7 +76,7 @@ def _try_etcd(
     config: SchedulerConfig, certificates: Certificates, etcd: Path, version: tuple[int, ...]
 ) -> None:
     options = etcd_options(config)
-    derived = etcd_trial.Derived(
+    derived = etcd_trial.MemberSettings(
         memory=int(config.sandbox_mem_limit * MEBIBYTE),
         disk=options.quota.disk.size,
         quota_bytes=options.quota.size,

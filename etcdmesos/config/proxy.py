@@ -134,7 +134,7 @@ def find_etcd(config: ProxyConfig) -> Path | None:
         return None
     beside = Path(sys.argv[0]).resolve().parent
     try:
-        return programs.binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
+        return programs.find_binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
     except BadUsage as error:
         if config.front or config.etcd_bin:
             raise BadUsage(f"{error}; -front=tcp needs no etcd") from None

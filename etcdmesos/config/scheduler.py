@@ -178,7 +178,7 @@ def certificate_lifetime(config: SchedulerConfig) -> float:
 
 def reseed_timeout(config: SchedulerConfig) -> float:
     """Return how long the quorum must be lost before a reseed: longer than elections may take."""
-    election = etcd_trial.number(etcd_options(config).arguments, "election-timeout") / 1000
+    election = etcd_trial.int_option(etcd_options(config).arguments, "election-timeout") / 1000
     return max(config.reseed_timeout, ELECTIONS * election)
 
 

@@ -71,7 +71,7 @@ def source_access(config: TargetConfig, folder: str) -> tuple[Access, str]:
     credentials: Side | None = None  # they are never sent to another host than theirs
     if config.restore_credentials_file:
         credentials = "restore"
-    elif own_url is None or own_url.same_place(url):
+    elif own_url is None or own_url.may_share_credentials(url):
         credentials = "backup"
         url = evolve(url, user=url.user or (own_url.user if own_url else ""))
     return _access(config, url, "restore", credentials), unquote(cluster)

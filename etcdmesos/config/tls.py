@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.errors import BadUsage
 
 
@@ -20,7 +20,7 @@ def tls_files(
             raise BadUsage(f"-{prefix}-cert-file needs -{prefix}-ca-file")
         return None
     try:
-        of_files(ca_file, cert_file, key_file)
+        identity_from_files(ca_file, cert_file, key_file)
     except BadUsage as error:  # begins with the file's path
         files = {"ca": ca_file, "cert": cert_file, "key": key_file}
         kinds = (kind for kind, path in files.items() if str(error).startswith(f"{path}: "))

@@ -12,9 +12,9 @@ from signal import Signals
 from etcdmesos.adapters.backups.upload import BackupUpload
 from etcdmesos.adapters.mesos.executor import MesosExecutor
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, MemberProbe
-from etcdmesos.adapters.sandbox.lock import hold
+from etcdmesos.adapters.sandbox.lock import lock_sandbox
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity
-from etcdmesos.adapters.sandbox.own_data import move_in
+from etcdmesos.adapters.sandbox.own_data import attach_volume
 from etcdmesos.adapters.sandbox.record import SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.config.executor import ExecutorConfig, read_settings
@@ -98,9 +98,11 @@ class Executor(Daemon):
     def _lock_sandbox(self, resources: ExitStack) -> None:
         """Keep other executors from taking over the data in the sandbox or on its volume."""
         try:
-            resources.enter_context(hold(self.sandbox))
+            resources.enter_context(lock_sandbox(self.sandbox))
             if self._config.volume:
-                resources.enter_context(move_in(self.sandbox, self.sandbox / self._config.volume))
+                resources.enter_context(
+                    attach_volume(self.sandbox, self.sandbox / self._config.volume)
+                )
         except OSError as error:
             raise EtcdMesosError(f"the sandbox cannot be locked: {error.strerror}") from error
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
 from etcdmesos.adapters.certificates.client_files import RENEW
-from etcdmesos.adapters.certificates.identity import certificates_in, of_files, validity
+from etcdmesos.adapters.certificates.identity import certificates_in, identity_from_files, validity
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.backups.drill import NotTried
@@ -140,7 +140,9 @@ def _scheduler_runs(config: SchedulerConfig, addresses: Addresses) -> bool:
     for scheme in ("https", "http") if config.admin_port else ():
         with suppress(EtcdMesosError, KeyError, TypeError, ValueError):
             ca_file = config.ca_cert_file if scheme == "https" else ""
-            identity = of_files(ca_file, "", "", addresses.advertised) if ca_file else None
+            identity = (
+                identity_from_files(ca_file, "", "", addresses.advertised) if ca_file else None
+            )
             url = f"{scheme}://{place}/stats"
             with request("GET", url, limits=Limits(total=10.0), tls_identity=identity) as response:
                 name: str = json.loads(response.body(16 * MEBIBYTE))["cluster_name"]

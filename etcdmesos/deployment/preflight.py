@@ -223,7 +223,7 @@ class _Preflight:
         name, place = self._config.framework, self._config.zk_framework_persist
         try:
             if url := self._record_zookeeper:
-                store = ZooKeeperStore(self._sessions.of(url), url.path, name)
+                store = ZooKeeperStore(self._sessions.session_for(url), url.path, name)
                 self._record = store.load()
                 store.try_writing()
                 return f"ZooKeeper lets this scheduler read and write {url.path}/{name}"

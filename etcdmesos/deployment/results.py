@@ -12,7 +12,7 @@ from functools import partial
 
 from attrs import frozen
 
-from etcdmesos.adapters.backups.target import on_a_thread
+from etcdmesos.adapters.backups.target import run_in_thread
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.loggers import with_summary_only
 
@@ -82,7 +82,7 @@ def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
     logging.getLogger().addHandler(warnings)  # noqa: TID251
     try:
         for check in checks:
-            futures[check.name] = on_a_thread(partial(_run, check, futures, warnings))
+            futures[check.name] = run_in_thread(partial(_run, check, futures, warnings))
         for check in checks:
             limit = max(seconds, LOCAL_SECONDS) if check.local else seconds
             try:

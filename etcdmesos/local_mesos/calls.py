@@ -119,7 +119,7 @@ def _syntax_error(rest: str) -> Refused:
     return Refused(400, f"Failed to parse body into JSON: syntax error at line 1 near: {rest}")
 
 
-def present(call: Json, path: str) -> bool:
+def has_field(call: Json, path: str) -> bool:
     """Return whether the call has a non-null value at this dotted path."""
     value: Any = call
     for part in path.split("."):

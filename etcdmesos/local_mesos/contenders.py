@@ -20,9 +20,9 @@ from kazoo.exceptions import NoNodeError
 from starlette.requests import Request
 from starlette.responses import Response
 
-from etcdmesos.local_mesos.model.books import VERSION
+from etcdmesos.local_mesos.model.records import VERSION
 from etcdmesos.local_mesos.options import servers_and_path
-from etcdmesos.local_mesos.server import Endpoints, Listener, answer
+from etcdmesos.local_mesos.server import Endpoints, Listener, text_response
 
 HOST = "127.0.0.1"
 """The address of all masters."""
@@ -51,12 +51,12 @@ class _Contender:
     async def stand_by(self) -> None:
         """Listen, on the previous port if there was one, and redirect requests to the leader."""
         endpoints = Endpoints("/master")
-        endpoints.before = self._redirect
+        endpoints.intercept = self._redirect
         self._listener = Listener(HOST, self.port, endpoints)
         await self._listener.open()
         self.port = self._listener.port
 
-    async def make_room(self) -> None:
+    async def stop_listening(self) -> None:
         """Stop the standby's listener, which frees the port for a leading master."""
         if self._listener is not None:
             await self._listener.kill()
@@ -66,7 +66,7 @@ class _Contender:
         """Open a session.  Raises OSError when ZooKeeper does not answer."""
         await asyncio.to_thread(self._connect)
 
-    async def find_nobody(self) -> None:
+    async def wait_until_path_is_free(self) -> None:
         """Wait for the znodes of killed masters to expire.  Raises OSError if any is live."""
         deadline = asyncio.get_running_loop().time() + _STALE_ZNODE_TIMEOUT_SECONDS
         while others := await asyncio.to_thread(self._registered_masters):
@@ -78,7 +78,7 @@ class _Contender:
                 )
             await asyncio.sleep(_POLL_SECONDS)
 
-    async def enter(self) -> None:
+    async def join_election(self) -> None:
         """Create this master's znode, and create it again whenever the session has expired.
 
         A real master exits when its session expires, and its supervisor restarts it.
@@ -87,7 +87,7 @@ class _Contender:
         assert self._client is not None
         self._client.add_listener(self._session_changed)
 
-    async def leave(self) -> None:
+    async def leave_election(self) -> None:
         """Close the session, which deletes the znode."""
         client, self._client = self._client, None
         if client is not None:
@@ -103,7 +103,7 @@ class _Contender:
             client.handler.spawn(client.retry, self._create_znode)
 
     def _redirect(self, _path: str, request: Request) -> Response:
-        return answer(307, "", {"location": f"//{self._leader()}{request.url.path}"})
+        return text_response(307, "", {"location": f"//{self._leader()}{request.url.path}"})
 
     def _connect(self) -> None:
         retry = {"max_tries": -1, "max_delay": _MAX_RECONNECT_DELAY_SECONDS}
@@ -189,15 +189,15 @@ class Contenders:
             await standby.stand_by()
         for contender in self._queue:
             await contender.connect()
-        await self._queue[0].find_nobody()
+        await self._queue[0].wait_until_path_is_free()
         for contender in self._queue:
-            await contender.enter()
+            await contender.join_election()
 
     async def hand_over(self) -> int:
         """Remove the leader from the election.  Free the next master's port, and return it."""
-        await self._queue[0].leave()
+        await self._queue[0].leave_election()
         self._queue.append(self._queue.pop(0))
-        await self._queue[0].make_room()
+        await self._queue[0].stop_listening()
         return self._queue[0].port
 
     async def rejoin(self) -> None:
@@ -206,10 +206,10 @@ class Contenders:
         if last is not self._queue[0]:
             await last.stand_by()
         await last.connect()
-        await last.enter()
+        await last.join_election()
 
     async def stop(self) -> None:
         """Close every master's standby listener and ZooKeeper session."""
         for contender in self._queue:
-            await contender.make_room()
-            await contender.leave()
+            await contender.stop_listening()
+            await contender.leave_election()

@@ -15,7 +15,7 @@ from starlette.responses import Response
 
 from etcdmesos.local_mesos import calls
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.server import Endpoints, Listener, answer, answer_json
+from etcdmesos.local_mesos.server import Endpoints, Listener, json_response, text_response
 
 Json = dict[str, Any]
 
@@ -52,20 +52,20 @@ class ControlServer:
     def _handler(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
         async def handle(request: Request) -> Response:
             if request.method != "POST":
-                return answer(405, "control calls must use POST\n", {"allow": "POST"})
+                return text_response(405, "control calls must use POST\n", {"allow": "POST"})
             try:
                 body = await request.body()
-                return answer_json(request, await action(calls.parse(body) if body else {}))
+                return json_response(request, await action(calls.parse(body) if body else {}))
             except Refused as refusal:
-                return answer(refusal.status, refusal.text.strip() + "\n")
+                return text_response(refusal.status, refusal.text.strip() + "\n")
 
         return handle
 
     async def _agents(self, request: Request) -> Response:
-        return answer_json(request, await self._overview())
+        return json_response(request, await self._overview())
 
 
-def agent_meant(body: Json, aliases_by_name: Mapping[str, set[str]]) -> str:
+def requested_agent(body: Json, aliases_by_name: Mapping[str, set[str]]) -> str:
     """Return the name of the agent that the body's `agent` is an alias of.  Raises Refused."""
     alias = body.get("agent")
     if not isinstance(alias, str):
@@ -76,7 +76,7 @@ def agent_meant(body: Json, aliases_by_name: Mapping[str, set[str]]) -> str:
     raise Refused(400, f"no agent '{alias}'; there are {', '.join(aliases_by_name)}")
 
 
-def seconds(body: Json, name: str, default: float | None) -> float:
+def seconds_field(body: Json, name: str, default: float | None) -> float:
     """Return the body's field `name` as a non-negative number of seconds.  Raises Refused."""
     value = body.get(name, default)
     if not isinstance(value, (int, float)) or isinstance(value, bool) or value < 0:

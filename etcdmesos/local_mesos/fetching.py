@@ -34,18 +34,18 @@ def main() -> None:
     sandbox = info["sandbox_directory"]
     for item in info["items"]:
         url = item["uri"]["value"]
-        say(sys.stderr, f"Fetching URI '{url}'")
+        write_log(sys.stderr, f"Fetching URI '{url}'")
         try:
             target = _fetch(item, url, sandbox, info.get("cache_directory", ""))
         except (OSError, FetchError) as error:
-            say(sys.stderr, f"EXIT with status 1: Failed to fetch '{url}': {error}", "E")
+            write_log(sys.stderr, f"EXIT with status 1: Failed to fetch '{url}': {error}", "E")
             sys.exit(1)
-        say(sys.stderr, f"Fetched '{url}' to '{target}'")
+        write_log(sys.stderr, f"Fetched '{url}' to '{target}'")
     if (user := info.get("user")) and os.getuid() == 0:
         _chown_recursively(sandbox, user)
 
 
-def say(log: IO[str], text: str, level: str = "I") -> None:
+def write_log(log: IO[str], text: str, level: str = "I") -> None:
     """Write one line in Mesos' log format."""
     now = time.time()
     stamp = time.strftime("%Y%m%d %H:%M:%S", time.gmtime(now))
@@ -58,18 +58,18 @@ def _fetch(item: dict[str, Any], url: str, sandbox: str, cache: str) -> str:
     target = os.path.join(sandbox, uri.get("output_file") or base_name(url))
     os.makedirs(os.path.dirname(target), exist_ok=True)
     if action == "BYPASS_CACHE":
-        bring(url, target)
+        download_or_copy(url, target)
     else:
         cached = os.path.join(cache, item["cache_filename"])
         if action == "DOWNLOAD_AND_CACHE":
             os.makedirs(cache, exist_ok=True)
-            bring(url, cached)
+            download_or_copy(url, cached)
         copy(cached, target)
-    finish(uri, target, sandbox)
+    chmod_or_extract(uri, target, sandbox)
     return target
 
 
-def finish(uri: dict[str, Any], target: str, sandbox: str) -> None:
+def chmod_or_extract(uri: dict[str, Any], target: str, sandbox: str) -> None:
     """Make a fetched file executable, or extract it, as the URI's options specify."""
     if uri.get("executable"):
         os.chmod(target, 0o755)  # noqa: S103 - as Mesos does
@@ -86,7 +86,7 @@ def base_name(url: str) -> str:
     return name
 
 
-def bring(url: str, target: str, timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
+def download_or_copy(url: str, target: str, timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
     """Fetch an HTTP URL, file URL or absolute path to `target`.  Raises FetchError or OSError."""
     parts = urllib.parse.urlsplit(url)
     if parts.scheme in ("http", "https"):

@@ -38,7 +38,7 @@ def _processes() -> dict[int, tuple[int, int, int]]:
     return {pid: stat for pid in pids if (stat := _stat(pid))}
 
 
-def members(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
+def container_pids(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
     """Return the live processes of the containers whose first processes are or were `leaders`.
 
     `marks` are directories.  A process is also included if one of its MESOS_* variables, such as
@@ -94,7 +94,7 @@ def kill(leaders: set[int], marks: tuple[str, ...] = ()) -> None:
     while time.monotonic() < deadline:
         # Search again, because a process may have forked.  Follow the killed ones by their IDs:
         # an exiting process loses its environment, and so its mark, before it closes its ports.
-        remaining = members(leaders | remaining, marks)
+        remaining = container_pids(leaders | remaining, marks)
         if not remaining:
             return
         for pid in remaining:

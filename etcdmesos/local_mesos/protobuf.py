@@ -236,7 +236,7 @@ def _convert_scalar(name: str, kind: str, value: Any) -> Any:
     if kind in ("text", "bytes"):
         if not isinstance(value, str):
             raise _type_error(name, value)
-        return value if kind == "text" else base64_text(name, value)
+        return value if kind == "text" else normalize_base64(name, value)
     json_type = "boolean" if kind == "bool" else "number"
     if isinstance(value, str):
         value = _parse_quoted(name, json_type, value)
@@ -258,7 +258,7 @@ def _parse_quoted(name: str, json_type: str, text: str) -> Any:
     try:
         value = json.loads(text, parse_constant=_refuse_constant)
     except ValueError:
-        problem = f"syntax error at line 1 near: {near(text)}"
+        problem = f"syntax error at line 1 near: {unparsed_remainder(text)}"
     else:
         if isinstance(value, bool) == (json_type == "boolean") and isinstance(value, int | float):
             return value
@@ -272,7 +272,7 @@ def _refuse_constant(name: str) -> None:
     raise ValueError(name)
 
 
-def near(text: str) -> str:
+def unparsed_remainder(text: str) -> str:
     """Return the rest of invalid JSON from where Mesos' parser stops, which its error quotes."""
     for literal in ("null", "true", "false"):
         if text.startswith(literal[0]):
@@ -283,7 +283,7 @@ def near(text: str) -> str:
     return re.sub(r"^[0-9][0-9+.eE-]*", "", text)
 
 
-def base64_text(name: str, text: str) -> str:
+def normalize_base64(name: str, text: str) -> str:
     """Return base64 text with correct padding, which the input may lack.  Raises NotAMessage."""
     valid_prefix = _BASE64.match(text)
     end = valid_prefix.end() if valid_prefix else 0

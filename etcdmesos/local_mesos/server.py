@@ -37,7 +37,7 @@ def to_json(value: Any) -> bytes:
     return text.encode("utf-8", "surrogateescape")
 
 
-def answer(status: int, text: str = "", headers: dict[str, str] | None = None) -> Response:
+def text_response(status: int, text: str = "", headers: dict[str, str] | None = None) -> Response:
     """Return a plain-text response, with the Content-Type that libprocess uses."""
     response = Response(text, status, headers)
     if text:
@@ -45,7 +45,7 @@ def answer(status: int, text: str = "", headers: dict[str, str] | None = None) -
     return response
 
 
-def answer_json(request: Request, value: Any) -> Response:
+def json_response(request: Request, value: Any) -> Response:
     """Return a JSON response, or JSONP if the request has a `jsonp` parameter."""
     callback = request.query_params.get("jsonp")
     body = to_json(value)
@@ -59,15 +59,15 @@ def answer_json(request: Request, value: Any) -> Response:
 
 def not_found() -> Response:
     """Return the 404 response of libprocess."""
-    return answer(404, "404 Not Found.")
+    return text_response(404, "404 Not Found.")
 
 
-def only_post(request: Request) -> Response:
+def method_not_allowed(request: Request) -> Response:
     """Return the 405 response of an endpoint that accepts only POST."""
     text = (
         f"405 Method Not Allowed. Expecting one of {{ 'POST' }}, but received '{request.method}'."
     )
-    return answer(405, text, {"allow": "POST"})
+    return text_response(405, text, {"allow": "POST"})
 
 
 class EventStream(Response):
@@ -132,9 +132,9 @@ class Endpoints:
     def __init__(self, prefix: str) -> None:
         self.prefix = prefix
         self.handlers: dict[str, Handler] = {}
-        self.before: Callable[[str, Request], Response | None] = lambda _path, _request: None
-        self.gate = asyncio.Event()
-        self.gate.set()
+        self.intercept: Callable[[str, Request], Response | None] = lambda _path, _request: None
+        self.unpaused = asyncio.Event()
+        self.unpaused.set()
         self.dead = False
         """Whether the daemon has been killed."""
 
@@ -146,18 +146,18 @@ class Endpoints:
         """Handle one request.  While the daemon is paused, the response is held back."""
         if scope["type"] != "http":
             return
-        await self.gate.wait()
+        await self.unpaused.wait()
         if self.dead:
             return
 
         async def send_when_unpaused(message: Message) -> None:
-            await self.gate.wait()
+            await self.unpaused.wait()
             await send(message)
 
         request = Request(scope, receive)
         path = scope["path"].removeprefix(self.prefix).rstrip("/") or "/"
         handler = self.handlers.get(path)
-        intercepted = self.before(path, request)
+        intercepted = self.intercept(path, request)
         if intercepted is not None:
             response = intercepted
         elif handler is None:
@@ -237,7 +237,7 @@ class Listener:
             socket_server.close()
         cut_connections(server)
         self.application.dead = True
-        self.application.gate.set()
+        self.application.unpaused.set()
         server.force_exit = True
         server.should_exit = True
         await serving

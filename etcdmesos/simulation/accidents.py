@@ -66,15 +66,18 @@ class CutOff(Fault):
     def inject(self, world: Any) -> None:
         network: Network = world.network
         name = chosen(world.hosts.all(), self.pick // 3).name
-        others = [other for other in network.parties if other != name]
+        others = [other for other in network.endpoints if other != name]
         outgoing = [(name, other) for other in others]
         incoming = [(other, name) for other in others]
         links = chosen((outgoing, incoming, outgoing + incoming), self.pick)
         for link in links:
             network.cut(*link, one_way=True)
-        world.undo_after(
-            self.seconds, lambda: [network.heal(*link, one_way=True) for link in links]
-        )
+
+        def heal() -> None:
+            for link in links:
+                network.heal(*link, one_way=True)
+
+        world.undo_after(self.seconds, heal)
 
 
 @frozen(kw_only=True)

@@ -18,13 +18,14 @@ from etcdmesos.simulation.judging import Fact
 from etcdmesos.statemachine.step import Command, Event, Step
 
 __all__ = [
-    "BackupCounts",
+    "BackupCompleted",
     "BackupFound",
     "BackupRemoved",
     "Census",
     "ClusterAnnounced",
     "ClusterBegan",
     "ClusterForced",
+    "CommandSent",
     "Committed",
     "Copy",
     "CopyDestroyed",
@@ -43,13 +44,11 @@ __all__ = [
     "LearnerCaughtUp",
     "LogAtRest",
     "LossAccepted",
+    "MasterCallExecuted",
     "MembersChanged",
-    "MomentBuilt",
-    "Obeyed",
     "ProxyAwaited",
     "ProxyServed",
     "RecordReplaced",
-    "Released",
     "ReopenForced",
     "RepairBegun",
     "SandboxCollected",
@@ -59,6 +58,7 @@ __all__ = [
     "ServingReported",
     "Settled",
     "SlownessBlamed",
+    "SnapshotBuilt",
     "Stepped",
     "StopPlanned",
     "Stored",
@@ -93,7 +93,7 @@ class Stepped(Fact):
 
 
 @frozen(kw_only=True)
-class Released(Fact):
+class CommandSent(Fact):
     """A scheduler has sent a command."""
 
     process: int
@@ -110,7 +110,7 @@ class Stored(Fact):
 
 
 @frozen(kw_only=True)
-class Obeyed(Fact):
+class MasterCallExecuted(Fact):
     """The Mesos master executes a call, which may be delayed or come from a former scheduler."""
 
     framework_id: str
@@ -166,7 +166,7 @@ class EtcdStarted(Fact):
 
 
 @frozen(kw_only=True)
-class OrderHeard(Fact):
+class ExecutorCommandReceived(Fact):
     """An executor has received a scheduler's command for its task."""
 
     executor: str
@@ -435,7 +435,7 @@ class DamagedDataDestroyed(Fact):
 
 
 @frozen(kw_only=True)
-class BackupCounts(Fact):
+class BackupCompleted(Fact):
     """A backup's manifest was written, so schedulers treat the backup as verified from now on."""
 
     manifest: Manifest
@@ -507,7 +507,7 @@ class SegmentsRemoved(Fact):
 
 
 @frozen(kw_only=True)
-class MomentBuilt(Fact):
+class SnapshotBuilt(Fact):
     """A scheduler or an operator has got a snapshot to restore, in a world with a change log."""
 
     backup: str
@@ -616,7 +616,7 @@ class RepairBegun(Fact):
 class HeadlineRead(Fact):
     """An operator reads the first line of `status`."""
 
-    said: Availability
+    headline: Availability
     writable: bool
     """Whether clients really can write."""
     lasted: float
@@ -678,7 +678,7 @@ class Settled(Fact):
 class Uninstalled(Fact):
     """A scheduler has had time to uninstall the cluster without any faults."""
 
-    on_record: bool
+    record_exists: bool
     """Whether the record is left, which means that the uninstall has not finished."""
     alive: frozenset[str]
     """Tasks that really run, by id."""

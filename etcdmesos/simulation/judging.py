@@ -15,7 +15,14 @@ from attrs import frozen
 from etcdmesos.errors import EtcdMesosError
 
 __all__ = [
-    "Books", "Fact", "ImpossibleWorld", "Judge", "Oracle", "Runaway", "Verdict", "Violation",
+    "Fact",
+    "ImpossibleWorld",
+    "Judge",
+    "Ledger",
+    "Oracle",
+    "Runaway",
+    "Verdict",
+    "Violation",
     "not_run",
 ]  # fmt: skip
 
@@ -72,7 +79,7 @@ class Oracle:
         if inspect.iscoroutinefunction(self.judge) or inspect.isasyncgenfunction(self.judge):
             raise TypeError(f"oracle {self.name} is async and would never run; use a plain def")
 
-    def complaints(self, ledger: Books, fact: Fact) -> Iterator[str]:
+    def complaints(self, ledger: Ledger, fact: Fact) -> Iterator[str]:
         """Yield a message for each violation that the function yields or returns."""
         verdict: Any = self.judge(ledger, fact)
         if hasattr(verdict, "__iter__") and not isinstance(verdict, str):
@@ -85,7 +92,7 @@ class Oracle:
             yield f"returned {verdict!r} for {type(fact).__name__}"
 
 
-class Books(Protocol):
+class Ledger(Protocol):
     """The history that oracles compare new facts with."""
 
     checks: dict[str, int]
@@ -103,7 +110,7 @@ class Books(Protocol):
 class Judge:
     """Shows facts to the oracles of one world."""
 
-    def __init__(self, ledger: Books, oracles: Iterable[Oracle]) -> None:
+    def __init__(self, ledger: Ledger, oracles: Iterable[Oracle]) -> None:
         self._ledger = ledger
         self._oracles = list(oracles)
         self._by_kind: dict[type[Fact], list[Oracle]] = {}

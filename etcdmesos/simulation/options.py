@@ -8,9 +8,9 @@ from typing import Any
 
 from attrs import evolve, field, fields, frozen
 
-from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
 from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES
-from etcdmesos.adapters.restore.checking import checked
+from etcdmesos.adapters.restore.checking import check_restore_source
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.constraints import parse
@@ -25,7 +25,7 @@ from etcdmesos.executor.controller import Controller as ExecutorController
 from etcdmesos.executor.model import ExecutorRecord
 from etcdmesos.executor.model import Model as ExecutorModel
 from etcdmesos.locator.finder import Finder
-from etcdmesos.simulation.engine.virtual_world import Course
+from etcdmesos.simulation.engine.virtual_world import FaultPlan
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.judging import ImpossibleWorld
 from etcdmesos.simulation.simulated.etcd import EtcdClient
@@ -54,9 +54,9 @@ class Cores:
     executor_start: Callable[..., ExecutorModel]
     etcd_client: type[EtcdClient] = EtcdClient
     """The class of the scheduler's etcd client."""
-    following: type[Following] = Following
+    following: type[ChangeRecorder] = ChangeRecorder
     """The class that carries out the commands of the change log's follower."""
-    checked: Callable[..., BackupChecked | BackupDamaged] = checked
+    checked: Callable[..., BackupChecked | BackupDamaged] = check_restore_source
     """The function that finds and verifies the backup or point in time to restore."""
     finder: type[Finder] = Finder
     """The proxy's locator."""
@@ -83,7 +83,7 @@ def _reseed_policy(value: ReseedPolicy | str) -> ReseedPolicy:
 
 
 @frozen(kw_only=True)
-class Options(Course):
+class Options(FaultPlan):
     """One world, before anything happens in it.  Times are in seconds.
 
     Raises BadUsage for an invalid value.

@@ -18,32 +18,32 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
-from etcdmesos.simulation.engine.virtual_world import PICKS, break_down
+from etcdmesos.simulation.engine.virtual_world import PICK_RANGE, inject_random_faults
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld, Runaway, Violation
 from etcdmesos.simulation.judging import not_run
 from etcdmesos.simulation.options import Cores, Options
-from etcdmesos.simulation.oracles.change_log import unstored
-from etcdmesos.simulation.oracles.corruption import unrepaired
-from etcdmesos.simulation.oracles.writes import unfinished
+from etcdmesos.simulation.oracles.change_log import unrestorable_problem
+from etcdmesos.simulation.oracles.corruption import corruption_problem
+from etcdmesos.simulation.oracles.writes import liveness_problem
 from etcdmesos.simulation.world import World
 
-__all__ = ["Outcome", "Report", "healthy", "judged", "run", "settle", "uninstall"]
+__all__ = ["Outcome", "Report", "healthy", "run", "run_scenario", "settle", "uninstall"]
 
 
-FIRST_HEALTHY_WITHIN = 60.0
+STARTUP_TIMEOUT_SECONDS = 60.0
 """How long the first phase waits for a healthy cluster before faults begin anyway."""
-SETTLES_WITHIN = 1500.0
+SETTLE_TIMEOUT_SECONDS = 1500.0
 """The time limit for recovery.
 
 It allows for a few abandoned bootstraps (180 s each), the pauses between them (up to 120 s), and
 the wait for missing agents (600 s).
 """
-LOOKS_EVERY = 1.0
-UNINSTALLED_WITHIN = 600.0
-MOMENTS = 8
+POLL_SECONDS = 1.0
+UNINSTALL_TIMEOUT_SECONDS = 600.0
+RESTORE_POINTS_TO_FETCH = 8
 """The number of past points in time that the operator fetches at the end of a run."""
-AT_REST_FOR = 4.0
+STABLE_SECONDS = 4.0
 """A world counts as settled only if it is still settled after this time."""
 
 
@@ -92,7 +92,7 @@ def run(
         _inject_faults(world)
         settle(world)
         _finish_migration(world)
-        record = world.books.durable
+        record = world.ledger.saved_record
         if (
             world.initial_settings.volumes
             and record is not None
@@ -101,10 +101,10 @@ def run(
         ):
             uninstall(world)
 
-    return judged(world, scenario)
+    return run_scenario(world, scenario)
 
 
-def judged(world: World, scenario: Callable[[], None]) -> Outcome:
+def run_scenario(world: World, scenario: Callable[[], None]) -> Outcome:
     """Call `scenario`, which drives `world`, and return the outcome with any violation."""
     violation = oracle = ""
     try:
@@ -127,8 +127,8 @@ def judged(world: World, scenario: Callable[[], None]) -> Outcome:
         steps=world.steps,
         faults=world.faults_injected,
         faults_skipped=world.faults_skipped,
-        phases=world.books.phases,
-        checks=world.books.checks,
+        phases=world.ledger.phases,
+        checks=world.ledger.checks,
         writes=world.workload.acknowledged,
     )
 
@@ -140,8 +140,8 @@ def _inject_faults(world: World) -> None:
         if kind.opens:
             world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))
     if not world.options.early:
-        world.clock.run_while(lambda: not healthy(world), FIRST_HEALTHY_WITHIN)
-    break_down(world, world.options, registered())
+        world.clock.run_while(lambda: not healthy(world), STARTUP_TIMEOUT_SECONDS)
+    inject_random_faults(world, world.options, registered())
 
 
 def healthy(world: World) -> bool:
@@ -150,7 +150,7 @@ def healthy(world: World) -> bool:
     return model is not None and model.phase == "healthy"
 
 
-def settle(world: World, within: float = SETTLES_WITHIN) -> None:
+def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     """Stop all faults, and require a valid final state `within` seconds.  Raises Violation."""
     world.heal()
     until = world.clock.now + within
@@ -159,10 +159,10 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
         if model is not None and adoption_retry_blocker(model) is not None:
             world.operator.resume()
         if _is_settled(world):
-            world.run(AT_REST_FOR)
+            world.run(STABLE_SECONDS)
             if _is_settled(world):
                 break
-        world.run(LOOKS_EVERY)
+        world.run(POLL_SECONDS)
     world.check()
     settled = world.observer.settled()
     if world.trace.on and settled.model is not None:
@@ -177,8 +177,8 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
 def _fetch_restore_points(world: World) -> None:
     """Fetch the end of the change log and some past points in time, for the oracles to check."""
     world.operator.fetch()
-    for _ in range(MOMENTS if world.books.acknowledged else 0):
-        world.operator.fetch(world.operator.moment(world.observer.log.random.randrange(PICKS)))
+    for _ in range(RESTORE_POINTS_TO_FETCH if world.ledger.acknowledged else 0):
+        world.operator.fetch(world.operator.moment(world.observer.log.random.randrange(PICK_RANGE)))
 
 
 def _finish_migration(world: World) -> None:
@@ -187,18 +187,18 @@ def _finish_migration(world: World) -> None:
     if model is not None and model.phase == "healthy" and model.record.move is not None:
         assert world.outsiders is not None
         world.outsiders.move_in()
-        world.run(LOOKS_EVERY)
+        world.run(POLL_SECONDS)
         settle(world)
 
 
 def uninstall(world: World) -> None:
     """Uninstall the cluster, and require that nothing is left.  Raises Violation."""
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
-    until = world.clock.now + UNINSTALLED_WITHIN
-    world.clock.run_while(lambda: world.books.durable is not None, until)
+    until = world.clock.now + UNINSTALL_TIMEOUT_SECONDS
+    world.clock.run_while(lambda: world.ledger.saved_record is not None, until)
     for scheduler in world.schedulers:
         scheduler.supervised = False  # there is nothing left to uninstall
-    world.run(AT_REST_FOR)
+    world.run(STABLE_SECONDS)
     world.check()
     world.see(world.observer.uninstalled())
 
@@ -214,13 +214,15 @@ def _is_settled(world: World) -> bool:
     if world.proxy is not None and world.proxy.application.is_waiting():
         return False
     settled = world.observer.settled()
-    if unfinished(settled, model) or unrepaired(settled, model):
+    if liveness_problem(settled, model) or corruption_problem(settled, model):
         return False
     if settled.lost_majority and external_members(model.record):
         return False  # the operator may declare them dead shortly after they have exited
     if settled.leaders != 1 or model.record.closure is not None:
         return False
-    if (log := world.observer.log.at_rest()) is not None and unstored(world.books, log):
+    if (log := world.observer.log.at_rest()) is not None and unrestorable_problem(
+        world.ledger, log
+    ):
         return False
     no_stray_tasks = all(
         model.record.member_of_task(task) or _only_keeps_data(model, task) for task in settled.alive
@@ -244,7 +246,7 @@ class Report:
     """The totals of many runs: their faults, phases, checks and speed."""
 
     schedules: int = 0
-    counted: int = 0
+    full_schedules: int = 0
     """The number of runs that reached healthy, with at least 5 faults and 100 steps."""
     simulated_seconds: float = 0.0
     steps: int = 0
@@ -258,7 +260,7 @@ class Report:
     def add(self, outcome: Outcome) -> None:
         """Add one run to the totals."""
         self.schedules += 1
-        self.counted += outcome.counts
+        self.full_schedules += outcome.counts
         self.simulated_seconds += outcome.simulated_seconds
         self.steps += outcome.steps
         self.writes += outcome.writes
@@ -272,7 +274,9 @@ class Report:
     def text(self, seconds: float, *, counters: bool = True) -> str:
         """Return the summary of a run that took `seconds`, with or without the long counters."""
         days = self.simulated_seconds / 86400
-        full = f"{self.counted} of them full (reached healthy, at least 5 faults and 100 steps)"
+        full = (
+            f"{self.full_schedules} of them full (reached healthy, at least 5 faults and 100 steps)"
+        )
         work = f"{self.steps:,} steps, {self.writes:,} acknowledged writes"
         speed = f"{self.simulated_seconds / seconds:,.0f} times real time, in {seconds:.1f} s"
         lines = [

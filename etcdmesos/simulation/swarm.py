@@ -14,90 +14,95 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.state.settings import ReseedPolicy
-from etcdmesos.simulation.engine.virtual_world import LASTING, OFTEN, PAUSES, mix
+from etcdmesos.simulation.engine.virtual_world import (
+    FAULT_DURATIONS,
+    FAULT_PAUSES,
+    HIGH_WEIGHT,
+    draw_fault_weights,
+)
 from etcdmesos.simulation.faults import recoveries, registered
 from etcdmesos.simulation.options import Options
 
 __all__ = ["draw"]
 
-SIZES = ((1, 1), (3, 6), (5, 2), (7, 1))
+CLUSTER_SIZE_WEIGHTS = ((1, 1), (3, 6), (5, 2), (7, 1))
 """Pairs of a cluster size and its relative weight."""
-VERSIONS = ("3.4.23", "3.5.30")
-UNHURRIED = 1 / 2
+ETCD_VERSIONS = ("3.4.23", "3.5.30")
+MIN_INTERVAL_FACTOR = 1 / 2
 """The shortest probe interval, as a fraction of the pause between faults.  Longer runs have less
 frequent probes, agent pings and writes, so that no seed costs much more than another."""
-ELECTED = 0.7
+ELECTION_SHARE = 0.7
 """Worlds with two schedulers and an election."""
-SESSION_MOST = 40.0
+MAX_SESSION_SECONDS = 40.0
 """The longest session timeout that ZooKeeper accepts: 20 ticks of 2 s."""
-LOSING = 0.5
+QUORUM_LOSS_SHARE = 0.5
 """Worlds with faults that cause quorum loss."""
-AUTOMATIC = 0.8
-OPERATED = 0.85
+AUTO_RESEED_SHARE = 0.8
+OPERATOR_RESEED_SHARE = 0.85
 """Worlds with an operator who requests a reseed when one is needed."""
-LATE_ORDERS = 0.1
+LATE_COMMAND_SHARE = 0.1
 """Worlds in which a scheduler's commands can arrive after those of its successor."""
-OVERTAKEN = recoveries.OrderOvertaken.__name__
-EVERYBODY = recoveries.EverybodyKilled.__name__
-ZONED = 0.25
-BACKED_UP = 0.3
-KEPT = 0.5
+LATE_COMMAND_FAULT = recoveries.OrderOvertaken.__name__
+KILL_ALL_FAULT = recoveries.EverybodyKilled.__name__
+ZONE_SHARE = 0.25
+BACKUP_SHARE = 0.3
+KEPT_SANDBOX_SHARE = 0.5
 """Worlds in which agents keep the sandboxes of executors that have exited."""
-WITH_USERS = 0.25
+AUTH_SHARE = 0.25
 """Worlds in which etcd's authentication is enabled and disabled."""
-WITH_TLS = 0.5
+TLS_SHARE = 0.5
 """The share of the worlds with authentication that use TLS.  For others, it is a tenth."""
-PAUSED = 0.25
+OPERATOR_COMMAND_SHARE = 0.25
 """Worlds in which an operator pauses the scheduler, resizes the cluster and replaces members."""
-HIDDEN = 0.5
+HIDDEN_SHARE = 0.5
 """The probability that the master hides another framework of the same name."""
-MOVED = 0.08
+ADOPTION_SHARE = 0.08
 """Worlds that adopt an external cluster."""
-VANISHING = 0.1
+VANISHING_SHARE = 0.1
 """Worlds in which schedulers and masters vanish without closing their connections."""
-FULL_DISKS = 0.1
+FULL_DISK_SHARE = 0.1
 """Worlds with disks that fill up, and logs that replay slowly."""
-MAINTAINED = 0.1
+MAINTENANCE_SHARE = 0.1
 """Worlds with machines on Mesos's maintenance schedule."""
-ON_VOLUMES = 0.15
-VOLUME_SIZES = (1024.0, 4096.0)
+VOLUME_SHARE = 0.15
+VOLUME_SIZES_MIB = (1024.0, 4096.0)
 """With one member per agent, an agent has space for only one volume of the larger size."""
-FORGETFUL = 0.1
+RECORD_LOSS_SHARE = 0.1
 """Worlds in which the record is lost or rolled back."""
-WITH_OUTAGES = 0.12
+OUTAGE_SHARE = 0.12
 """Worlds with long outages and staggered power cuts."""
-COMPARED = 0.35
+COMPARISON_SHARE = 0.35
 """Worlds that compare the members' data."""
-DAMAGED = 0.5
+CORRUPTION_SHARE = 0.5
 """The share of the worlds with comparisons in which a member's data is corrupted."""
-LOGGED = 0.8
+CHANGE_LOG_SHARE = 0.8
 """The share of the worlds with backups that have a change log."""
-SMALL_MEMORY = 0.3
+SMALL_MEMORY_SHARE = 0.3
 """The share of the worlds with a change log that keep little of it in memory."""
 REVISION_BYTES = 310
 """The memory that one simulated write takes in the change log."""
-FLAG_FORGOTTEN = 0.3
+FLAG_FORGOTTEN_SHARE = 0.3
 """The share of the worlds with -adopt or -restore-from whose later scheduler lacks the flag."""
-SET_BACK = 0.3
+ROLLBACK_SHARE = 0.3
 """The share of the worlds with backups in which the operator restores over the running cluster."""
-RESTORED = 0.6
+RESTORE_SHARE = 0.6
 """The share of the worlds with backups that sometimes lose all members."""
-RESTORED_FROM = 0.15
+RESTORE_FROM_SHARE = 0.15
 """The share of the worlds with restores that start from an earlier cluster's backup."""
-DISASTROUS = 0.25
+DISASTER_SHARE = 0.25
 """Worlds that often lose a majority, all members or the record."""
-LOSSES = ("MajorityKilled", EVERYBODY, "RecordLost", "RecordRolledBack")
+LOSS_FAULTS = ("MajorityKilled", KILL_ALL_FAULT, "RecordLost", "RecordRolledBack")
 """The faults that count as disasters, in addition to the group `disasters`."""
 DISASTER_ODDS = 0.5
 """A world with disasters has this many of them for each other fault."""
-PREPARED = 0.6
+PREPARED_SHARE = 0.6
 """The share of the worlds with disasters that have backups.  The same share has volumes."""
-PROXIED = 0.2
+PROXY_SHARE = 0.2
 """The share of the short worlds that have a proxy."""
-SHORT_PAUSE = 15.0
+SHORT_PAUSE_SECONDS = 15.0
 """A world is short if its mean pause between faults is at most this.  A proxy checks each member
 every second, which would make the other worlds expensive."""
-GRAY = 0.2
+GRAY_FAILURE_SHARE = 0.2
 """The share of the short worlds that have gray failures.  The other worlds probe too seldom."""
 PROBE_JITTER = 0.25
 """The real scheduler's value.  Without it, every probe may hit a starved member's time slice."""
@@ -114,9 +119,9 @@ def draw(
     kinds = registered()
     faults = kinds if faults is None else faults
     groups: dict[str, list[str]] = {kind.group: [] for kind in kinds.values()}
-    for name in sorted(set(faults) - {OVERTAKEN}):
+    for name in sorted(set(faults) - {LATE_COMMAND_FAULT}):
         groups[kinds[name].group].append(name)
-    sizes = [size for size, weight in SIZES for _ in range(weight)]
+    sizes = [size for size, weight in CLUSTER_SIZE_WEIGHTS for _ in range(weight)]
     size = random.choice(sizes)
     size = size if cluster_size is None else cluster_size
     single_instance = random.random() < 0.75
@@ -126,24 +131,26 @@ def draw(
     if constraints.startswith("half:"):
         # Each half can hold the cluster, and a free agent is often in the wrong half.
         agents = max(agents, 2 * size)
-    fault_pause = random.choice(PAUSES)
-    min_interval = UNHURRIED * fault_pause
+    fault_pause = random.choice(FAULT_PAUSES)
+    min_interval = MIN_INTERVAL_FACTOR * fault_pause
     disasters = _draw_disasters(seed, groups["disasters"], faults)
-    backup_share, volume_share = (PREPARED, PREPARED) if disasters else (BACKED_UP, ON_VOLUMES)
+    backup_share, volume_share = (
+        (PREPARED_SHARE, PREPARED_SHARE) if disasters else (BACKUP_SHARE, VOLUME_SHARE)
+    )
     backup_options, backup_faults = _draw_backups(seed, backup_share, groups["backups"])
     restore_options, restore_faults = (
         _draw_restores(seed, groups["restores"]) if backup_options else ({}, {})
     )
     rollback_faults = (
-        _draw_group(seed, "set back", SET_BACK, groups["set_backs"]) if backup_options else {}
+        _draw_group(seed, "set back", ROLLBACK_SHARE, groups["set_backs"]) if backup_options else {}
     )
     etcd_user, auth_faults = _draw_auth(seed, groups["users"])
     keeps_sandboxes, power_faults = _draw_sandbox_retention(seed, groups["power"])
     volume_size, volume_faults = _draw_volumes(seed, volume_share, groups["volumes"])
     adopts, migration_faults = _draw_adoption(seed, groups["outsiders"])
     external_members = size if adopts and not restore_options.get("restore_from") else 0
-    outages = _draw_group(seed, "outages", WITH_OUTAGES, groups["outages"])
-    flag_faults = _draw_group(seed, "flags", FLAG_FORGOTTEN, groups["flags"])
+    outages = _draw_group(seed, "outages", OUTAGE_SHARE, groups["outages"])
+    flag_faults = _draw_group(seed, "flags", FLAG_FORGOTTEN_SHARE, groups["flags"])
     compare_options, corruption_faults = _draw_comparison(seed, groups["damage"], min_interval)
     options = Options(
         seed=seed,
@@ -152,43 +159,43 @@ def draw(
         single_instance=single_instance,
         zones=zones,
         constraints=constraints,
-        etcd_version=random.choice(VERSIONS),
+        etcd_version=random.choice(ETCD_VERSIONS),
         probe_interval=max(random.choice((1.0, 2.0, 5.0)), min_interval),
         bootstrap_limit=random.choice((10.0, 60.0, 180.0)),
         elected=_draw_election(seed),
         session_timeout=_draw_session_timeout(seed, min_interval),
         ping_timeout=max(random.choice((1.0, 1.0, 15.0)), min(min_interval, 15.0)),
         faults={
-            **mix(random, groups[""]),
+            **draw_fault_weights(random, groups[""]),
             **_draw_quorum_faults(seed, groups["quorum"]),
-            **(_draw_late_commands(seed) if OVERTAKEN in faults else {}),
+            **(_draw_late_commands(seed) if LATE_COMMAND_FAULT in faults else {}),
             **backup_faults,
             **restore_faults,
             **rollback_faults,
             **auth_faults,
-            **_draw_group(seed, "paused", PAUSED, groups["operators"]),
+            **_draw_group(seed, "paused", OPERATOR_COMMAND_SHARE, groups["operators"]),
             **power_faults,
             **volume_faults,
             **_draw_maintenance(seed, groups["maintenance"]),
-            **_draw_group(seed, "vanishing", VANISHING, groups["vanishing"]),
+            **_draw_group(seed, "vanishing", VANISHING_SHARE, groups["vanishing"]),
             **migration_faults,
-            **_draw_group(seed, "records", FORGETFUL, groups["records"]),
-            **_draw_group(seed, "disks", FULL_DISKS, groups["disks"]),
+            **_draw_group(seed, "records", RECORD_LOSS_SHARE, groups["records"]),
+            **_draw_group(seed, "disks", FULL_DISK_SHARE, groups["disks"]),
             **outages,
             **corruption_faults,
             **(flag_faults if external_members or restore_options.get("restore_from") else {}),
         },
         faults_wanted=random.randint(5, 12),
         fault_pause=fault_pause,
-        fault_seconds=random.choice(LASTING),
+        fault_seconds=random.choice(FAULT_DURATIONS),
         early=random.random() < 0.5,
         write_pause=max(random.choice((1.0, 3.0, 10.0)), min_interval / 2),
         neighbour=random.random() < 0.04,
-        frameworks_hidden=Random(f"hidden {seed}").random() < HIDDEN,  # noqa: S311
+        frameworks_hidden=Random(f"hidden {seed}").random() < HIDDEN_SHARE,  # noqa: S311
         tls=_draw_tls(seed, with_users=bool(auth_faults)),
         keeps_sandboxes=keeps_sandboxes,
         volume_size=volume_size,
-        one_volume_per_agent=single_instance and volume_size == max(VOLUME_SIZES),
+        one_volume_per_agent=single_instance and volume_size == max(VOLUME_SIZES_MIB),
         outsiders=external_members,
         static_clients=bool(outages),
         **_draw_reseed_options(seed),
@@ -207,9 +214,9 @@ def draw(
 def _draw_disasters(seed: int, fault_names: list[str], allowed: Collection[str]) -> list[str]:
     """Return the disasters of this world.  Most worlds have none."""
     random = Random(f"disasters {seed}")  # noqa: S311 (nothing secret)
-    if not fault_names or random.random() >= DISASTROUS:
+    if not fault_names or random.random() >= DISASTER_SHARE:
         return []
-    choices = [*fault_names, *(name for name in LOSSES if name in allowed)]
+    choices = [*fault_names, *(name for name in LOSS_FAULTS if name in allowed)]
     return random.sample(choices, min(3, len(choices)))
 
 
@@ -222,20 +229,24 @@ def _with_disasters(options: Options, fault_names: list[str]) -> Options:
 def _with_change_log(options: Options, fault_names: list[str]) -> Options:
     """Add a change log and some of its faults to most worlds that have backups."""
     random = Random(f"change log {options.seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= LOGGED:
+    if random.random() >= CHANGE_LOG_SHARE:
         return options
     interval = max(5.0, 2 * options.probe_interval)
-    if random.random() < SMALL_MEMORY:  # enough for two intervals
+    if random.random() < SMALL_MEMORY_SHARE:  # enough for two intervals
         revisions = 4 + round(2 * interval / options.write_pause)
         options = evolve(options, tail_bytes=revisions * REVISION_BYTES)
-    faults = {name: OFTEN for name in fault_names if random.random() < 0.5}
+    faults = {name: HIGH_WEIGHT for name in fault_names if random.random() < 0.5}
     return evolve(options, change_log_interval=interval, faults={**options.faults, **faults})
 
 
 def _with_proxy(options: Options, fault_names: list[str]) -> Options:
     """Add a proxy to some worlds.  About a third of their faults are then aimed at it."""
     random = Random(f"proxy {options.seed}")  # noqa: S311 (nothing secret)
-    if not fault_names or options.fault_pause > SHORT_PAUSE or random.random() >= PROXIED:
+    if (
+        not fault_names
+        or options.fault_pause > SHORT_PAUSE_SECONDS
+        or random.random() >= PROXY_SHARE
+    ):
         return options
     weight = max(1.0, sum(options.faults.values())) / 2 / len(fault_names)
     return evolve(
@@ -250,9 +261,17 @@ def _with_proxy(options: Options, fault_names: list[str]) -> Options:
 def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
     """Add gray failures to some worlds, and leave the scheduler time to act on them."""
     random = Random(f"gray faults {options.seed}")  # noqa: S311 (nothing secret)
-    if not fault_names or options.fault_pause > SHORT_PAUSE or random.random() >= GRAY:
+    if (
+        not fault_names
+        or options.fault_pause > SHORT_PAUSE_SECONDS
+        or random.random() >= GRAY_FAILURE_SHARE
+    ):
         return options
-    weight = random.choice((1.0, OFTEN)) * max(1.0, sum(options.faults.values())) / len(fault_names)
+    weight = (
+        random.choice((1.0, HIGH_WEIGHT))
+        * max(1.0, sum(options.faults.values()))
+        / len(fault_names)
+    )
     return evolve(
         options,
         probe_interval=max(2.0, options.probe_interval),
@@ -265,7 +284,7 @@ def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
 def _draw_group(seed: int, subject: str, share: float, fault_names: list[str]) -> dict[str, float]:
     """Return weights for all of `fault_names` with probability `share`, and otherwise for none."""
     random = Random(f"{subject} {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(fault_names, OFTEN) if random.random() < share else {}
+    return dict.fromkeys(fault_names, HIGH_WEIGHT) if random.random() < share else {}
 
 
 def _draw_reseed_options(seed: int) -> dict[str, Any]:
@@ -273,26 +292,29 @@ def _draw_reseed_options(seed: int) -> dict[str, Any]:
     random = Random(f"reseeding {seed}")  # noqa: S311 (nothing secret)
     policies = (ReseedPolicy.TIMEOUT, ReseedPolicy.TIMEOUT, ReseedPolicy.PROVEN)
     return {
-        "auto_reseed": random.random() < AUTOMATIC,
+        "auto_reseed": random.random() < AUTO_RESEED_SHARE,
         "reseed_timeout": random.choice((10.0, 40.0, 240.0)),
         "reseed_policy": random.choice(policies),
-        "operator": random.random() < OPERATED,
+        "operator": random.random() < OPERATOR_RESEED_SHARE,
     }
 
 
 def _draw_quorum_faults(seed: int, fault_names: list[str]) -> dict[str, float]:
     """Return weights for some of the faults that cause quorum loss, in about half of all worlds."""
     random = Random(f"quorum {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= LOSING:
+    if random.random() >= QUORUM_LOSS_SHARE:
         return {}
-    share, weight = random.choice((0.15, 0.4, 0.8)), random.choice((1.0, OFTEN, OFTEN**2))
+    share, weight = (
+        random.choice((0.15, 0.4, 0.8)),
+        random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2)),
+    )
     return {name: weight for name in fault_names if random.random() < share}
 
 
 def _draw_late_commands(seed: int) -> dict[str, float]:
     """Return a high weight for OrderOvertaken in a few worlds, and no weight in the others."""
     random = Random(f"overtaken {seed}")  # noqa: S311 (nothing secret)
-    return {OVERTAKEN: OFTEN**2} if random.random() < LATE_ORDERS else {}
+    return {LATE_COMMAND_FAULT: HIGH_WEIGHT**2} if random.random() < LATE_COMMAND_SHARE else {}
 
 
 def _draw_backups(
@@ -308,24 +330,24 @@ def _draw_backups(
         "backup_partial": random.random() < 0.5,
         "backups_lost": random.random() < 0.2,
     }
-    share, weight = random.choice((0.3, 0.6)), random.choice((OFTEN, OFTEN**2))
+    share, weight = random.choice((0.3, 0.6)), random.choice((HIGH_WEIGHT, HIGH_WEIGHT**2))
     return options, {name: weight for name in fault_names if random.random() < share}
 
 
 def _draw_restores(seed: int, fault_names: list[str]) -> tuple[dict[str, Any], dict[str, float]]:
     """Return the restore options and fault weights.  Both are empty in a world without restores."""
     random = Random(f"restoring {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= RESTORED:
+    if random.random() >= RESTORE_SHARE:
         return {}, {}
     options = {
-        "restore_from": random.random() < RESTORED_FROM,
+        "restore_from": random.random() < RESTORE_FROM_SHARE,
         "restore_automatic": random.random() < 0.5,
         "restore_older": random.random() < 0.5,
         "restore_answered": random.random() < 0.7,
     }
     share = random.choice((0.3, 0.6))
-    weights = {name: OFTEN for name in fault_names if random.random() < share}
-    kill_all_weight = {name: OFTEN**2 for name in fault_names if name == EVERYBODY}
+    weights = {name: HIGH_WEIGHT for name in fault_names if random.random() < share}
+    kill_all_weight = {name: HIGH_WEIGHT**2 for name in fault_names if name == KILL_ALL_FAULT}
     return options, {**weights, **kill_all_weight}
 
 
@@ -337,21 +359,21 @@ def _draw_comparison(
     Only a world that compares the data can have corruption.
     """
     random = Random(f"comparing {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= COMPARED:
+    if random.random() >= COMPARISON_SHARE:
         return {}, {}
     options = {"compare_interval": max(random.choice((10.0, 60.0, 300.0)), min_interval)}
-    if not fault_names or random.random() >= DAMAGED:
+    if not fault_names or random.random() >= CORRUPTION_SHARE:
         return options, {}
-    weight = random.choice((OFTEN**2, OFTEN**3, OFTEN**4))
+    weight = random.choice((HIGH_WEIGHT**2, HIGH_WEIGHT**3, HIGH_WEIGHT**4))
     return {**options, "snapshot_count": random.choice((0, 10))}, dict.fromkeys(fault_names, weight)
 
 
 def _draw_auth(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, float]]:
     """Return whether the scheduler has an etcd user, and the weights of authentication faults."""
     random = Random(f"users {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= WITH_USERS:
+    if random.random() >= AUTH_SHARE:
         return False, {}
-    weight = random.choice((1.0, OFTEN, OFTEN**2))
+    weight = random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2))
     return random.random() < 0.5, dict.fromkeys(fault_names, weight)
 
 
@@ -360,22 +382,22 @@ def _draw_tls(seed: int, *, with_users: bool) -> bool:
 
     TLS is more likely with authentication, because their errors are easy to confuse.
     """
-    share = WITH_TLS if with_users else WITH_TLS / 10
+    share = TLS_SHARE if with_users else TLS_SHARE / 10
     return Random(f"tls {seed}").random() < share  # noqa: S311 (nothing secret)
 
 
 def _draw_adoption(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, float]]:
     """Return whether the world adopts an external cluster, and the weights of migration faults."""
     random = Random(f"migration members {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= MOVED:
+    if random.random() >= ADOPTION_SHARE:
         return False, {}
-    weight = random.choice((1.0, OFTEN, OFTEN**2))
+    weight = random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2))
     return True, {name: weight for name in fault_names if random.random() < 0.5}
 
 
 def _draw_maintenance(seed: int, fault_names: list[str]) -> dict[str, float]:
     random = Random(f"maintained {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(fault_names, OFTEN**2) if random.random() < MAINTAINED else {}
+    return dict.fromkeys(fault_names, HIGH_WEIGHT**2) if random.random() < MAINTENANCE_SHARE else {}
 
 
 def _draw_sandbox_retention(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, float]]:
@@ -384,9 +406,9 @@ def _draw_sandbox_retention(seed: int, fault_names: list[str]) -> tuple[bool, di
     Those faults, which mostly stop all members at once, occur only if sandboxes are kept.
     """
     random = Random(f"power {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= KEPT:
+    if random.random() >= KEPT_SANDBOX_SHARE:
         return False, {}
-    weight = random.choice((0.0, 1.0, OFTEN, OFTEN**2))
+    weight = random.choice((0.0, 1.0, HIGH_WEIGHT, HIGH_WEIGHT**2))
     return True, dict.fromkeys(fault_names, weight) if weight else {}
 
 
@@ -397,18 +419,18 @@ def _draw_volumes(
     random = Random(f"persistence {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= share:
         return 0.0, {}
-    weight = random.choice((1.0, OFTEN, OFTEN**2))
-    return random.choice(VOLUME_SIZES), dict.fromkeys(fault_names, weight)
+    weight = random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2))
+    return random.choice(VOLUME_SIZES_MIB), dict.fromkeys(fault_names, weight)
 
 
 def _draw_election(seed: int) -> bool:
     random = Random(f"election {seed}")  # noqa: S311 (nothing secret)
-    return random.random() < ELECTED
+    return random.random() < ELECTION_SHARE
 
 
 def _draw_session_timeout(seed: int, min_interval: float) -> float:
     random = Random(f"session {seed}")  # noqa: S311 (nothing secret)
-    return min(SESSION_MOST, max(random.choice((4.0, 10.0, 20.0)), 2 * min_interval))
+    return min(MAX_SESSION_SECONDS, max(random.choice((4.0, 10.0, 20.0)), 2 * min_interval))
 
 
 def _draw_placement(seed: int, size: int, agents: int) -> tuple[int, str]:
@@ -418,7 +440,7 @@ def _draw_placement(seed: int, size: int, agents: int) -> tuple[int, str]:
     `half` constraints, the caller must provide twice as many agents as members.
     """
     random = Random(f"placement {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= ZONED:
+    if random.random() >= ZONE_SHARE:
         return 0, ""
     zones = random.choice((2, 3))
     members_per_zone = -(-size // zones)

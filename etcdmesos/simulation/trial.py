@@ -24,7 +24,11 @@ from etcdmesos.simulation.accidents import ACCIDENTS, Fault
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.engine.hosts import Supervised
 from etcdmesos.simulation.engine.trial_program import CarriedOut, Program, Stepped
-from etcdmesos.simulation.engine.virtual_world import VirtualWorld, break_down, draw
+from etcdmesos.simulation.engine.virtual_world import (
+    VirtualWorld,
+    draw_fault_plan,
+    inject_random_faults,
+)
 from etcdmesos.simulation.judging import Fact, Judge, Oracle, Verdict, Violation, not_run
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.coverage import Coverage
@@ -40,21 +44,21 @@ from etcdmesos.statemachine.step import Command, Event
 
 __all__ = ["CarriedOut", "IdleRuns", "Settled", "Stepped", "Trial", "oracle", "simulate"]
 
-LOOKS_EVERY = 1.0
-SLOWEST_COMMANDS = (0.0, 0.2, 2.0, 2.0)
+POLL_SECONDS = 1.0
+MAX_COMMAND_DELAYS = (0.0, 0.2, 2.0, 2.0)
 """Each run draws one.  Until faults stop, commands start up to that many seconds late, so they can
 overtake each other."""
-BETWEEN_HAPPENINGS = (0.1, 1.0, 10.0, 100.0)
+EVENT_PAUSES = (0.1, 1.0, 10.0, 100.0)
 """The choices for the mean seconds between outside events.  One is drawn for each pause."""
-HAPPENINGS_WITHIN = 600.0
+JOB_TIMEOUT_SECONDS = 600.0
 """Seconds after the last fault for which a run waits for its job and its outside events."""
-UNDISTURBED = 0.2
+UNDISTURBED_SHARE = 0.2
 """The share of runs without timed faults and outside events, which could wake a hung controller."""
-LONG_SLEEP = 600.0
+LONG_SLEEP_SECONDS = 600.0
 """A controller sleeps if its timer is more than this many seconds away."""
-FEWEST_SLEEPS = 3
-MOST_SLEEPS = 100
-SLEEP_FOR = 90 * 86_400.0
+MIN_SLEEPS = 3
+MAX_SLEEPS = 100
+TOTAL_SLEEP_SECONDS = 90 * 86_400.0
 """Within those two limits, a run skips sleeps until this many seconds have passed."""
 CALLS_PER_SLEEP = 1000
 """A world that makes more calls during a sleep is not idle, and would take too long to run."""
@@ -179,20 +183,22 @@ class Trial(VirtualWorld):
             self._run_faults_and_settle()
 
     def _run_faults_and_settle(self) -> None:
-        self.program.slowest = self.apart("slowest").choice(SLOWEST_COMMANDS)
+        self.program.max_command_delay = self.apart("slowest").choice(MAX_COMMAND_DELAYS)
         self.program.random_faults = RandomFaults(self.apart("calls"))
         self.program.start()
         random = self.apart("happenings")
-        undisturbed = random.random() < UNDISTURBED
+        undisturbed = random.random() < UNDISTURBED_SHARE
         events = _OutsideEvents(self, random, omitted_share=1.0 if undisturbed else 0.1)
         if undisturbed:
-            self._wait(lambda: self.program.has_moved and self._has_settled(), HAPPENINGS_WITHIN)
-        if not (undisturbed and self.program.has_moved):
+            self._wait(
+                lambda: self.program.has_changed_state and self._has_settled(), JOB_TIMEOUT_SECONDS
+            )
+        if not (undisturbed and self.program.has_changed_state):
             self._inject_timed_faults(self.apart("swarm"))
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
-        self._wait(lambda: not events.possible(), HAPPENINGS_WITHIN)
+        self._wait(lambda: not events.possible(), JOB_TIMEOUT_SECONDS)
         if random.random() < 0.7:  # the other runs test `settles_within` on an unfinished job
-            self._wait(self._has_settled, HAPPENINGS_WITHIN)
+            self._wait(self._has_settled, JOB_TIMEOUT_SECONDS)
             self._wake_with_faults(events, undisturbed=undisturbed)
         self.heal()
         self._require_settling("the last fault")
@@ -203,7 +209,7 @@ class Trial(VirtualWorld):
 
     def _inject_timed_faults(self, random: Random) -> None:
         kinds = {kind.name: kind for kind in self.faults}
-        break_down(self, draw(random, list(kinds)), kinds)
+        inject_random_faults(self, draw_fault_plan(random, list(kinds)), kinds)
 
     def _wake_with_faults(self, events: _OutsideEvents, *, undisturbed: bool) -> None:
         """Inject faults into the work that follows long timers, such as a monthly renewal."""
@@ -211,21 +217,21 @@ class Trial(VirtualWorld):
         early_by = random.uniform(0.0, 10.0)  # so that a fault can start before the timer fires
         events.stop()
         for number in self._skip_sleeps(early_by):
-            if number < FEWEST_SLEEPS:
+            if number < MIN_SLEEPS:
                 self.program.reset_fault_limits()
                 if not undisturbed:
                     events.start()
                     self._inject_timed_faults(random)
                     events.stop()
-            self.run(early_by + LOOKS_EVERY)
-            self._wait(lambda: self._sleep_seconds() > 0, HAPPENINGS_WITHIN)
+            self.run(early_by + POLL_SECONDS)
+            self._wait(lambda: self._sleep_seconds() > 0, JOB_TIMEOUT_SECONDS)
 
     def _skip_sleeps(self, early_by: float) -> Iterator[int]:
         """Advance to `early_by` seconds before the end of each sleep, and yield its number."""
-        until = self.clock.now + SLEEP_FOR
-        for number in range(MOST_SLEEPS):
+        until = self.clock.now + TOTAL_SLEEP_SECONDS
+        for number in range(MAX_SLEEPS):
             seconds = self._sleep_seconds()
-            if not seconds or (number >= FEWEST_SLEEPS and self.clock.now >= until):
+            if not seconds or (number >= MIN_SLEEPS and self.clock.now >= until):
                 return
             was_idle = self._run_if_idle(seconds - early_by)
             yield number  # in both cases, the controller may have new work
@@ -235,7 +241,7 @@ class Trial(VirtualWorld):
     def _sleep_seconds(self) -> float:
         """Return for how long the controller sleeps, or 0 if there is no sleep to skip."""
         seconds = self.program.seconds_to_timer or 0.0
-        if seconds <= LONG_SLEEP:
+        if seconds <= LONG_SLEEP_SECONDS:
             return 0.0
         # A long timer must not rescue a controller that is stuck in the middle of its job.
         return seconds if seconds <= self.settles_within or self._has_settled() else 0.0
@@ -256,13 +262,13 @@ class Trial(VirtualWorld):
 
     def _require_settling(self, since: str) -> None:
         """Wait until the controller has settled.  Raises Violation after `settles_within`."""
-        self.run(LOOKS_EVERY)  # a process that was paused still has events in its queue
+        self.run(POLL_SECONDS)  # a process that was paused still has events in its queue
         self._wait(self._is_finished, self.settles_within)
         if self._has_settled():
             return
         state = getattr(self.model, "phase", "not running")
         message = f"{state} {self.settles_within:.10g} s after {since}"
-        if (seconds := self.program.seconds_to_timer or 0.0) > LONG_SLEEP:
+        if (seconds := self.program.seconds_to_timer or 0.0) > LONG_SLEEP_SECONDS:
             message += f", and its timer fires in {seconds:.0f} s"
             message += ": if that is intended, raise `settles_within`"
         raise Violation("Once faults stop, it settles.", "it_settles", message)
@@ -271,7 +277,7 @@ class Trial(VirtualWorld):
         """Raise Violation if the controller has work to do later, and nothing will wake it."""
         if not self.program.commands_without_timer():
             return
-        self.run(LONG_SLEEP)  # timeouts and the ends of faults are still scheduled
+        self.run(LONG_SLEEP_SECONDS)  # timeouts and the ends of faults are still scheduled
         commands = self.program.commands_without_timer()
         if commands and self.clock.next_time() is None:
             problem = f"while {self.model.phase}, {commands[0]} is due later, but no timer is set"
@@ -294,7 +300,7 @@ class Trial(VirtualWorld):
         while not condition() and self.clock.now <= until:
             # Cross idle time in several steps, because the condition may read the clock.
             idle_seconds = self._next_call_time(until) - self.clock.now
-            self.run(idle_seconds / 2 if idle_seconds > 2 * LONG_SLEEP else LOOKS_EVERY)
+            self.run(idle_seconds / 2 if idle_seconds > 2 * LONG_SLEEP_SECONDS else POLL_SECONDS)
 
     def _required_environment(self) -> Environment:
         if type(self).make_environment is None:
@@ -335,7 +341,7 @@ class _OutsideEvents:
     def start(self) -> None:
         """Call the methods at random times, until `stop` or the end of all faults."""
         if not self._world.healed:
-            pause = self._random.expovariate(1 / self._random.choice(BETWEEN_HAPPENINGS))
+            pause = self._random.expovariate(1 / self._random.choice(EVENT_PAUSES))
             self._timers = (
                 self._world.clock.call_after(pause, self._trigger_one, self._remaining_calls),
                 self._world.clock.call_after(pause, self.start),

@@ -23,11 +23,11 @@ from etcdmesos.simulation.judging import Judge, not_run
 from etcdmesos.simulation.observers.narrator import Narrator
 from etcdmesos.simulation.observers.observer import Observer, WatchedExecutor
 from etcdmesos.simulation.options import Cores, Options, real_cores
-from etcdmesos.simulation.oracles import Books, registered
-from etcdmesos.simulation.simulated.backups.storage import PARTY, Storage
+from etcdmesos.simulation.oracles import Ledger, registered
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT, Storage
 from etcdmesos.simulation.simulated.etcd import EtcdWorld
 from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
-from etcdmesos.simulation.simulated.external_members import Outsiders
+from etcdmesos.simulation.simulated.external_members import ExternalMembers
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
 from etcdmesos.simulation.simulated.operator import Neighbour, Operator, Workload
@@ -41,13 +41,13 @@ from etcdmesos.statemachine.step import Command, Event
 
 __all__ = ["World"]
 
-SCHEDULERS = ("scheduler-a", "scheduler-b")
+SCHEDULER_HOSTS = ("scheduler-a", "scheduler-b")
 """With an election, the second machine runs a standby.
 
 Without one, it is unused until a fault starts a replacement for a scheduler that is only paused.
 """
 
-HEAD_START = 5.0
+HEAD_START_SECONDS = 5.0
 """The seconds in which agents register, and other clusters start, before the scheduler does."""
 
 
@@ -72,8 +72,8 @@ class World(VirtualWorld):
         """The settings of the next scheduler that starts.  Faults and the operator change them."""
         self.healed_at = 0.0
         self.narrator = Narrator(self.trace)
-        self.books = Books(self.settings)
-        self._judge = Judge(self.books, registered() if oracles else ())
+        self.ledger = Ledger(self.settings)
+        self._judge = Judge(self.ledger, registered() if oracles else ())
         self.listeners: list[Callable[[Fact], None]] = []
         """The hooks that receive each fact after the oracles have accepted it."""
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
@@ -102,12 +102,12 @@ class World(VirtualWorld):
                 ping_timeout=options.ping_timeout,
             ),
         )
-        self.mesos.on_call = self.observer.obeyed
+        self.mesos.on_call = self.observer.on_master_call
         self.mesos.registry.frameworks_hidden = options.neighbour and options.frameworks_hidden
         for disk in self.mesos.disks.values():
-            disk.host.disk.on_delete = partial(self.observer.copies.deleted, disk.host)
+            disk.host.disk.on_delete = partial(self.observer.copies.on_deleted, disk.host)
             disk.delete = self.executors.collect
-        self.mesos.on_gone = self.observer.copies.agent_gone
+        self.mesos.on_gone = self.observer.copies.on_agent_gone
         self.records = RecordHistory(self)
         self.zookeeper = ZooKeeper(self.network, self.apart("zookeeper"), self.records.written)
         self._connections = Channels(self.network)
@@ -115,18 +115,18 @@ class World(VirtualWorld):
         self.record_path = f"{folder}/record"
         self.election_path = f"{folder}/election"
         folders = (Create(folder), Create(self.election_path))
-        self.zookeeper.tree.answer(Transaction(folders), session=0)
-        self.schedulers = [SchedulerHost(self, self.hosts.add(name)) for name in SCHEDULERS]
+        self.zookeeper.tree.execute(Transaction(folders), session=0)
+        self.schedulers = [SchedulerHost(self, self.hosts.add(name)) for name in SCHEDULER_HOSTS]
         self.schedulers[1].supervised = self.settings.elected
         self.workload = Workload(self, options.write_pause)
         self.neighbour = Neighbour(self) if options.neighbour else None
-        self.outsiders = Outsiders(self, options.outsiders) if options.outsiders else None
+        self.outsiders = ExternalMembers(self, options.outsiders) if options.outsiders else None
         self.proxy = ProxyHost(self) if options.proxy else None
 
     def _backup_storage(self) -> Storage | None:
         if self.settings.backups is None:
             return None
-        self.network.add_party(PARTY)
+        self.network.add_endpoint(BACKUP_ENDPOINT)
         return Storage(
             self.clock,
             self.network,
@@ -144,7 +144,7 @@ class World(VirtualWorld):
         if self.outsiders is not None:
             self.outsiders.start()
         if self.neighbour is not None or self.outsiders is not None or self.options.config:
-            self.run(HEAD_START)
+            self.run(HEAD_START_SECONDS)
         for scheduler in self.schedulers:
             scheduler.start()
         if self.proxy is not None:
@@ -173,9 +173,11 @@ class World(VirtualWorld):
     def restart_schedulers(self, **flags: Any) -> None:
         """Kill all schedulers.  Their supervisors start the next ones with these settings."""
         self.settings = evolve(self.settings, **flags)
-        self.books.settings = evolve(self.books.settings, reseed_policy=self.settings.reseed_policy)
+        self.ledger.settings = evolve(
+            self.ledger.settings, reseed_policy=self.settings.reseed_policy
+        )
         if self.settings.restore.source is not None:
-            self.books.restores.later_flags.add(self.settings.restore.source)
+            self.ledger.restores.later_flags.add(self.settings.restore.source)
         for scheduler in self.schedulers:
             scheduler.kill()
 
@@ -187,7 +189,7 @@ class World(VirtualWorld):
     @property
     def oracles_not_run(self) -> list[str]:
         """The names of the oracles that have received no fact so far."""
-        return not_run(self.books.checks)
+        return not_run(self.ledger.checks)
 
     @property
     def steps(self) -> int:
@@ -221,7 +223,7 @@ class World(VirtualWorld):
         """End all faults, repair the network and the machines, and run all services again."""
         self.healed_at = self.clock.now
         self._end_faults()
-        self.zookeeper.come_back()
+        self.zookeeper.start_servers()
         self.zookeeper.fate = None
         self.zookeeper.stall = 0.0
         if self.storage is not None:
@@ -231,7 +233,7 @@ class World(VirtualWorld):
         self.mesos.start_master()
         self.mesos.registry.launches_to_refuse = 0
         self.mesos.registry.frameworks_hidden = False
-        self.mesos.registry.message_fate = None
+        self.mesos.registry.message_delays = None
         self.mesos.registry.offered_elsewhere.clear()
         for agent in self.mesos.agents:
             self.mesos.power_on(agent)
@@ -249,7 +251,7 @@ class World(VirtualWorld):
             scheduler.resume()
             scheduler.start()
         if self.options.operator:
-            self.operator.look_after()
+            self.operator.intervene_when_asked()
 
     def check(self) -> None:
         """Raise ImpossibleWorld if this world could not exist."""

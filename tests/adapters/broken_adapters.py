@@ -7,7 +7,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.stores.memory import MemoryPlace, MemoryStore
+from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.contracts.backup_target import BackupTargetContract
 from etcdmesos.contracts.record_store import RecordStoreContract
 from etcdmesos.errors import RecordUnreadable
@@ -76,7 +76,7 @@ class HasOneError(DirectoryTarget):
 class TestStores(RecordStoreContract):
     @pytest.fixture(params=[MemoryStore, *MemoryStore.__subclasses__()])
     def open_store(self, request):
-        place = MemoryPlace()
+        place = MemoryBackend()
         return lambda: request.param(place)
 
 

@@ -8,7 +8,7 @@ from datetime import datetime
 
 import pytest
 
-from etcdmesos.adapters.moments import ClockChange, bound, moment
+from etcdmesos.adapters.moments import ClockChange, parse_moment, parse_range_bound
 from etcdmesos.backups.moment import END, Moment
 
 
@@ -65,27 +65,31 @@ def in_berlin() -> Iterator[None]:
     ],
 )
 def test_times(text: str, utc: str) -> None:
-    typed = moment(text, now=NOW)
+    typed = parse_moment(text, now=NOW)
     assert typed.moment == Moment(time=unix(utc))
     assert utc in typed.meaning
-    assert moment(typed.exact, now=NOW + 1e6).moment == typed.moment
+    assert parse_moment(typed.exact, now=NOW + 1e6).moment == typed.moment
 
 
 def test_the_assumed_zone_is_that_of_the_day() -> None:
-    assert "CET, +01:00" in moment("14:02", now=NOW).meaning
-    assert "CEST, +02:00" in moment("2026-07-01 14:02", now=NOW).meaning
+    assert "CET, +01:00" in parse_moment("14:02", now=NOW).meaning
+    assert "CEST, +02:00" in parse_moment("2026-07-01 14:02", now=NOW).meaning
 
 
 def test_revisions_and_the_end() -> None:
-    assert moment("1402").moment == Moment(revision=1402)
-    assert moment("end").moment == END
-    assert [moment(text).exact for text in ("1402", "END")] == ["1402", "end"]
+    assert parse_moment("1402").moment == Moment(revision=1402)
+    assert parse_moment("end").moment == END
+    assert [parse_moment(text).exact for text in ("1402", "END")] == ["1402", "end"]
 
 
 def test_the_ends_of_a_period_may_be_durations_and_dates() -> None:
-    assert bound("1h", now=NOW).moment == bound("-1h", now=NOW).moment == Moment(time=NOW - 3600)
-    assert bound("2026-12-24").moment == Moment(time=unix("2026-12-23T23:00:00Z"))
-    assert bound("90").moment == Moment(revision=90)
+    assert (
+        parse_range_bound("1h", now=NOW).moment
+        == parse_range_bound("-1h", now=NOW).moment
+        == Moment(time=NOW - 3600)
+    )
+    assert parse_range_bound("2026-12-24").moment == Moment(time=unix("2026-12-23T23:00:00Z"))
+    assert parse_range_bound("90").moment == Moment(revision=90)
 
 
 @pytest.mark.parametrize(
@@ -118,11 +122,11 @@ def test_the_ends_of_a_period_may_be_durations_and_dates() -> None:
 )
 def test_refusals(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
-        moment(text, now=NOW)
+        parse_moment(text, now=NOW)
 
 
 def test_a_bare_time_is_unclear_only_after_the_clocks_were_changed() -> None:
     with pytest.raises(ClockChange):
-        moment("02:30", now=unix("2026-10-25T12:00:00Z"))
-    noon = moment("12:00", now=unix("2026-10-25T08:00:00Z"))
+        parse_moment("02:30", now=unix("2026-10-25T12:00:00Z"))
+    noon = parse_moment("12:00", now=unix("2026-10-25T08:00:00Z"))
     assert noon.moment == Moment(time=unix("2026-10-24T10:00:00Z"))

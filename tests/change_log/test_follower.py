@@ -10,8 +10,8 @@ from attrs import evolve
 from pyrage import x25519
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.change_log.following import Following
-from etcdmesos.adapters.backups.change_log.log_clock import SETTLE, LogClock
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
+from etcdmesos.adapters.backups.change_log.log_clock import SETTLE_SECONDS, LogClock
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
@@ -74,7 +74,9 @@ class Watch:
             raise RevisionCompacted("compacted")
         self.send()
         ttls = self.etcd.ttls
-        self.ttls.ask(lambda leases: {lease: ttls[lease] for lease in leases if lease in ttls}, 0)
+        self.ttls.fetch_batch(
+            lambda leases: {lease: ttls[lease] for lease in leases if lease in ttls}, 0
+        )
         return self.etcd.revision, self.etcd.users
 
     def close(self):
@@ -109,7 +111,7 @@ class Site:
         if self.following is not None:
             self.following.stop_watch()
         self.follower = Follower()
-        self.following = Following(
+        self.following = ChangeRecorder(
             lambda _, after, take, ttls: Watch(self, after, take, ttls),
             lambda: self.target,
             LogClock(lambda: self.unix_time() + self.clock_error, lambda: self.now),
@@ -243,7 +245,7 @@ def test_what_was_read_is_stored_at_once_when_the_members_are_gone(site):
 
 def test_a_scheduler_that_ends_stores_the_rest(site):
     site.write(3)
-    site.following.store_rest()
+    site.following.store_remaining()
     assert site.restorable() == site.etcd.revision
 
 
@@ -331,7 +333,7 @@ def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
     site.write(MAX_BACKLOG_REVISIONS + 1)
     site.run(TICK, writes_per_tick=1)
     site.write(3)
-    site.following.store_rest()
+    site.following.store_remaining()
     assert site.plan(Source()).revision == before
     assert sum("-resumed" in one.name for one in site.segments()) == 1
 
@@ -562,7 +564,7 @@ def test_times_are_refused_until_a_corrected_clock_has_settled(tmp_path, step):
     site.back_up()
     moments(site, 40)
     site.clock_error = 0
-    uncertain = moments(site, SETTLE - 20, every=20)
+    uncertain = moments(site, SETTLE_SECONDS - 20, every=20)
     assert restored(site, uncertain) == {}
     assert site.plan(Source()).time_uncertain
     moments(site, 60)

@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.client import NoAddress, _speak_through, client_of, etcd3, grpc
-from etcdmesos.adapters.etcd.interceptors import Login
+from etcdmesos.adapters.etcd.client import NoAddress, _replace_channel, cluster_client, etcd3, grpc
+from etcdmesos.adapters.etcd.interceptors import LoginInterceptor
 from tests.chaos import copies
 from tests.chaos.checker import LEASED, Answer, Change, Excerpt, Lease
 from tests.chaos.corruption import FLIPPED
@@ -40,10 +40,10 @@ class Access:
 
     def at(self, url: str) -> Any:
         """An Etcd3Client for one member.  Raises grpc.RpcError."""
-        return client_of([url], PATIENCE, *self.user, tls_identity=self.tls_identity)
+        return cluster_client([url], PATIENCE, *self.user, tls_identity=self.tls_identity)
 
 
-class KeptLogin(Login):
+class KeptLogin(LoginInterceptor):
     """Keeps its token until etcd refuses it, as etcd's Go client and Patroni do."""
 
     def _forget(self, token: str) -> None:
@@ -89,7 +89,7 @@ class Client(threading.Thread):
         """Make a new connection send this client's token.  Raises grpc.RpcError."""
         self._auth_stub = rpc.AuthStub(etcd.channel)
         self._login = self._login or KeptLogin(self._authenticate)
-        _speak_through(etcd, grpc.intercept_channel(etcd.channel, self._login))
+        _replace_channel(etcd, grpc.intercept_channel(etcd.channel, self._login))
 
     def _authenticate(self) -> str:
         name, password = self._access.user

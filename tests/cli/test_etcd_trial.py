@@ -19,7 +19,7 @@ from tests.executor.world import SPEC
 from tests.support.real_etcd import VERSIONS, binary
 
 MEBIBYTE = 1024 * 1024
-DERIVED = etcd_trial.Derived(
+DERIVED = etcd_trial.MemberSettings(
     memory=2048 * MEBIBYTE, disk=4096 * MEBIBYTE, auto_compaction="1h", plain_metrics=True
 )
 

@@ -41,9 +41,14 @@ def test_each_command_has_an_example(command, capsys):
     text = help_of(capsys, command.name)
     program, name, *arguments = example_in(text)
     assert (program, name) == (ctl.PROGRAM, command.name)
-    values = f.parse(name, "", (*ctl.FLAGS, *command.own_flags()), arguments, {}, command.words)
-    if command.offers:
-        assert values[f.named(command.words[0])] in ("", *command.first_words())
+    values = f.parse(
+        name, "", (*ctl.FLAGS, *command.own_flags()), arguments, {}, command.positionals
+    )
+    if command.get_choices:
+        assert values[f.positional_name(command.positionals[0])] in (
+            "",
+            *command.first_argument_choices(),
+        )
     assert "(required)" not in text
 
 

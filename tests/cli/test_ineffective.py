@@ -9,7 +9,7 @@ from etcdmesos.cli import flags, scheduler_flags
 
 def warnings(*arguments: str, **environment: str) -> list[str]:
     values = scheduler_flags.parse(["-master=m:5050", *arguments], environment)
-    return flags.without_effect(scheduler_flags.FLAGS, values, environment)
+    return flags.no_effect_warnings(scheduler_flags.FLAGS, values, environment)
 
 
 def test_the_command_line_of_the_original_is_taken() -> None:

@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.admin.step_log import LASTING, Waits
-from etcdmesos.cli.logs import say
+from etcdmesos.adapters.admin.step_log import MINOR_REASON_SECONDS, WaitLogLimiter
+from etcdmesos.cli.logs import print_line
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.loggers import get_logger
 
 DAEMON = """
 import sys
-from etcdmesos.cli.logs import log_to
+from etcdmesos.cli.logs import configure_logging
 from etcdmesos.loggers import get_logger
-log_to("daemon", *sys.argv[1:])
+configure_logging("daemon", *sys.argv[1:])
 log = get_logger("x")
 log.warning("failed", extra={"reason": "a\\nb\\x1b[2K\\x9b1A"})
 log.info("phase", extra={"said": "it serves", "code": "all_healthy"})
@@ -33,8 +33,8 @@ except ValueError:
 
 MOVED = """
 import logging, os, sys
-from etcdmesos.cli.logs import log_to
-log_to("daemon", ".")
+from etcdmesos.cli.logs import configure_logging
+configure_logging("daemon", ".")
 for text in ("one", "two", "three"):
     logging.warning(text)
     if os.path.exists("daemon.log"):
@@ -104,22 +104,22 @@ def test_any_formatter_prints_the_details_on_one_line(caplog: pytest.LogCaptureF
 
 def test_what_is_waited_for_is_said_at_once_and_not_again_and_again() -> None:
     """What passes while members start is not worth a line; what lasts is."""
-    waits = Waits()
+    waits = WaitLogLimiter()
     offers, backoff = Reason(Code.WAITING_FOR_OFFERS), Reason(Code.BOOTSTRAP_BACKOFF)
     starting = Reason(Code.MEMBER_STARTING, member="etcd-1")
-    assert waits.worth_a_line([offers], 0.0)
-    assert waits.worth_a_line([backoff], 1.0)
-    assert not any(waits.worth_a_line([(offers, backoff)[n % 2]], 2.0 + n) for n in range(500))
-    assert waits.worth_a_line([offers], 700.0)
-    assert not waits.worth_a_line([offers, starting], 701.0)
-    assert waits.worth_a_line([offers, starting], 701.0 + LASTING)
+    assert waits.should_log([offers], 0.0)
+    assert waits.should_log([backoff], 1.0)
+    assert not any(waits.should_log([(offers, backoff)[n % 2]], 2.0 + n) for n in range(500))
+    assert waits.should_log([offers], 700.0)
+    assert not waits.should_log([offers, starting], 701.0)
+    assert waits.should_log([offers, starting], 701.0 + MINOR_REASON_SECONDS)
 
 
 def test_a_terminal_that_lacks_a_letter_gets_the_rest(monkeypatch):
     """As where the locale is not UTF-8."""
     terminal = io.TextIOWrapper(io.BytesIO(), encoding="latin-1")
     monkeypatch.setattr(sys, "stdout", terminal)
-    say("Zürich … 東京")
+    print_line("Zürich … 東京")
     assert terminal.buffer.getvalue().decode("latin-1") == "Zürich ? ??\n"
 
 

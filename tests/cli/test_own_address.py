@@ -68,7 +68,7 @@ def test_it_starts_again_if_the_first_master_is_on_another_network(
     config = SchedulerConfig(master="earlier:5050", address=given)
     addresses = choose_addresses(config, FixedMaster(config.master))
     check = AddressCheck(addresses, detector, lambda: posted.append("stop"))
-    detector._learn("node2:5050")
+    detector._set_leader("node2:5050")
     assert posted == ["stop"] * ends
     assert ("10.0.0.5" in check.error) == ends
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.processes import programs
-from etcdmesos.adapters.stores.kept_programs import keep
+from etcdmesos.adapters.stores.kept_programs import archive_programs
 from etcdmesos.errors import BadUsage, Unavailable
 from tests.support.real_etcd import VERSIONS, binary
 
@@ -22,23 +22,23 @@ def executable(path: Path) -> Path:
 def test_a_program_is_found_beside(tmp_path: Path) -> None:
     """Without a flag the program beside ours is taken, then one on PATH."""
     beside = executable(tmp_path / "etcd")
-    assert programs.binary("etcd-bin", "", "etcd", tmp_path) == beside
+    assert programs.find_binary("etcd-bin", "", "etcd", tmp_path) == beside
 
 
 def test_a_program_is_found_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """PATH is searched when there is none beside ours."""
     found = executable(tmp_path / "etcd")
     monkeypatch.setenv("PATH", f"{tmp_path / 'empty'}{os.pathsep}{tmp_path}")
-    assert programs.binary("etcd-bin", "", "etcd", tmp_path / "elsewhere") == found
+    assert programs.find_binary("etcd-bin", "", "etcd", tmp_path / "elsewhere") == found
 
 
 def test_a_program_that_is_given_is_the_one(tmp_path: Path) -> None:
     """A path that was given is not replaced by anything found elsewhere."""
     executable(tmp_path / "etcd")
     with pytest.raises(BadUsage, match="-etcd-bin"):
-        programs.binary("etcd-bin", str(tmp_path / "other"), "etcd", tmp_path)
+        programs.find_binary("etcd-bin", str(tmp_path / "other"), "etcd", tmp_path)
     with pytest.raises(BadUsage, match="-etcd-bin"):
-        programs.binary("etcd-bin", str(tmp_path), "etcd", tmp_path)
+        programs.find_binary("etcd-bin", str(tmp_path), "etcd", tmp_path)
 
 
 def test_a_program_that_cannot_be_run(tmp_path: Path) -> None:
@@ -47,14 +47,14 @@ def test_a_program_that_cannot_be_run(tmp_path: Path) -> None:
     file.write_text("x")
     file.chmod(0o644)
     with pytest.raises(BadUsage, match="must be readable and executable by this user"):
-        programs.binary("etcd-bin", str(file), "etcd", tmp_path)
+        programs.find_binary("etcd-bin", str(file), "etcd", tmp_path)
 
 
 def test_no_program_at_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is said where it was looked for."""
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BadUsage, match=f"file not found at {tmp_path}/etcd or on PATH"):
-        programs.binary("etcd-bin", "", "etcd", tmp_path)
+        programs.find_binary("etcd-bin", "", "etcd", tmp_path)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -63,11 +63,11 @@ def test_what_cannot_restore_is_no_restorer(version: str, tmp_path: Path) -> Non
     name = "etcdutl" if version >= "3.5" else "etcdctl"
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
     etcd, tool = tmp_path / "etcd", executable(tmp_path / name)
-    assert programs.restorer(etcd, release, **{flag: ""}) is None
+    assert programs.find_restore_tool(etcd, release, **{flag: ""}) is None
     with pytest.raises(BadUsage, match=f"-{name}-bin={tool}: .* does not support"):
-        programs.restorer(etcd, release, **{flag: str(tool)})
+        programs.find_restore_tool(etcd, release, **{flag: str(tool)})
     good = binary(version, name)
-    assert programs.restorer(etcd, release, **{flag: str(good)}) == good
+    assert programs.find_restore_tool(etcd, release, **{flag: str(good)}) == good
 
 
 def test_a_slow_restorer_is_not_taken_for_none(
@@ -77,7 +77,7 @@ def test_a_slow_restorer_is_not_taken_for_none(
     executable(tmp_path / "etcdutl").write_text("#!/bin/sh\nexec sleep 60\n")
     monkeypatch.setattr(programs, "VERSION_LIMIT", 0.2)
     with pytest.raises(Unavailable, match="is this machine overloaded"):
-        programs.restorer(tmp_path / "etcd", (3, 5, 30), etcdutl_bin="")
+        programs.find_restore_tool(tmp_path / "etcd", (3, 5, 30), etcdutl_bin="")
 
 
 def test_the_etcd_of_members_is_kept_however_often_the_scheduler_is_upgraded(
@@ -90,7 +90,7 @@ def test_the_etcd_of_members_is_kept_however_often_the_scheduler_is_upgraded(
         files = {"etcd": tmp_path / "etcd", "executor": tmp_path / "executor"}
         files["etcd"].write_text(f"{etcd}")
         files["executor"].write_text(f"{scheduler}")
-        found = keep(tmp_path / "kept", files)
+        found = archive_programs(tmp_path / "kept", files)
         for one in found:  # as if days lay between the starts
             os.utime(one, ns=(0, one.stat().st_mtime_ns - 10**12))
         return [(one / "etcd").read_text() for one in found]

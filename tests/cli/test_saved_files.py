@@ -27,7 +27,7 @@ from etcdmesos.adapters.certificates.authority import (
     private_pem,
     public_pem,
 )
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.certificates.contents import DAY, client_contents, member_contents
 from etcdmesos.cli import ctl, proxy
 from etcdmesos.cli.flags import parse as parse_flags
@@ -89,7 +89,7 @@ def test_certificates_of_others_however_they_were_saved(tmp_path, how) -> None:
     files = [str(tmp_path / name) for name in ("ca.crt", "own.crt", "own.key")]
     for path, content in zip(files, (MADE.certificate, MADE.certificate, MADE.key), strict=True):
         Path(path).write_bytes(SAVED[how](content))
-    identity = of_files(*files)()
+    identity = identity_from_files(*files)()
     assert identity.authorities == identity.certificate == MADE.certificate
     assert len(identity.context.get_ca_certs()) == 1
 
@@ -106,11 +106,11 @@ def test_a_certificate_that_expires_is_told_in_time(tmp_path, caplog, days, said
     path.write_bytes(issued.certificate)
     (tmp_path / "shop.key").write_bytes(issued.key)
     files = (f"{tmp_path}/ca.crt", str(path), f"{tmp_path}/shop.key")
-    tls_identity = of_files(*files)
+    tls_identity = identity_from_files(*files)
     assert not caplog.records
     for _ in range(3):
         tls_identity()
-        of_files(*files)()
+        identity_from_files(*files)()
     assert [one.getMessage() for one in caplog.records] == [
         f"{path} {w}: {iso(until)}" for w in said
     ]
@@ -127,7 +127,9 @@ def test_a_certificate_whose_times_lack_seconds(tmp_path, caplog) -> None:
         short = short[:start] + length.to_bytes(2) + short[start + 2 :]
     (tmp_path / "own.crt").write_text(ssl.DER_cert_to_PEM_cert(short))
     (tmp_path / "own.key").write_bytes(MADE.key)
-    of_files(str(tmp_path / "own.crt"), str(tmp_path / "own.crt"), str(tmp_path / "own.key"))()
+    identity_from_files(
+        str(tmp_path / "own.crt"), str(tmp_path / "own.crt"), str(tmp_path / "own.key")
+    )()
     assert not caplog.records
 
 
@@ -239,9 +241,9 @@ def test_an_authority_for_some_addresses_alone(tmp_path) -> None:
     """No agent is known at the start; a member elsewhere is refused its certificate."""
     certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
     signing: Authority = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority
-    signing.try_out(member("10.1.2.3"))
+    signing.check_accepted(member("10.1.2.3"))
     with pytest.raises(NotAccepted, match="permitted subtree violation"):
-        signing.try_out(member("192.168.1.1"))
+        signing.check_accepted(member("192.168.1.1"))
 
 
 def test_an_authority_for_members_alone(tmp_path) -> None:

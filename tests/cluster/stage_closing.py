@@ -10,7 +10,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
 from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
@@ -67,7 +67,7 @@ class ClosingDirectives:
 
     logged = False
     """Whether the follower's commands are carried out without a directive."""
-    following: Following | None = None
+    following: ChangeRecorder | None = None
     """The port of the present scheduler process."""
     folder: Path | None = None
     stored_backups: tuple[Manifest, ...] = ()
@@ -100,7 +100,7 @@ class ClosingDirectives:
             return _Watch(self, after, take)
 
         clock = LogClock(self.unix_time, self.unix_time)
-        self.following = self.following or Following(watch, self._target, clock)
+        self.following = self.following or ChangeRecorder(watch, self._target, clock)
         if not isinstance(command, StoreSegment) or self.target == "up":
             return self.following.carry_out(command)
         if self.target == "mute":

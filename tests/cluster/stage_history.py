@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from attrs import evolve
 
 from etcdmesos.adapters.admin.event_log import EventLog
-from etcdmesos.adapters.admin.step_log import happenings
+from etcdmesos.adapters.admin.step_log import entries_of_step
 from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.statemachine.step import Event
 from tests.cluster import make
@@ -34,6 +34,6 @@ class StageWithHistory(Stage):
         if self.model is not None and not self.ended:
             before, at = self.model, UNIX_EPOCH + timedelta(seconds=self.now)
             step = make.CONTROLLER.step(before, event, self.now)
-            for happening in happenings(self.events, event, before, step, self.now):
+            for happening in entries_of_step(self.events, event, before, step, self.now):
                 self.events.add(happening, self.now, at)
         super().feed(event, said, quiet)

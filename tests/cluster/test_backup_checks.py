@@ -14,8 +14,8 @@ from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.checking import Checker
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
-from etcdmesos.adapters.restore.changes import found_at_target
-from etcdmesos.adapters.restore.checking import checked
+from etcdmesos.adapters.restore.changes import find_changes_at_target
+from etcdmesos.adapters.restore.checking import check_restore_source
 from etcdmesos.backups import manifest as manifests
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
@@ -319,10 +319,10 @@ def test_a_recovery_fails_to_read_a_target_without_its_backups(site):
         path.unlink()
     check = c.CheckBackup(source=Source(), origin="", refused=(), seconds=1.0, expected=name)
     with pytest.raises(TargetFailed, match="may not be mounted"):
-        checked(check, site.repository)
+        check_restore_source(check, site.repository)
     search = c.FindStoredChanges(cluster_id="c1", after=1, expected=name)
     with pytest.raises(TargetFailed, match="may not be mounted"):
-        found_at_target(search, site.repository, None)
+        find_changes_at_target(search, site.repository, None)
 
 
 def test_backups_that_do_not_help_are_not_repeated(site):

@@ -16,7 +16,7 @@ def told(script: str) -> list[str]:
     for head, expected in blocks(path.read_text(encoding="utf-8")):
         if expected is not None:
             stage.play("\n".join(line for line in head.splitlines() if not line.startswith("#")))
-    found = [entry.happening for entry in stage.events.since(None)[0]]
+    found = [entry.event for entry in stage.events.since(None)[0]]
     return [one.text for one in found if one.kind is HistoryKind.ORDER]
 
 

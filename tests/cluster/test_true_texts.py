@@ -18,7 +18,7 @@ RESTARTING = "given healthy\nrunning etcd-2 sandbox=/b\nrestart etcd-2\nkilled e
 def events(story: str) -> list[dict]:
     stage = StageWithHistory()
     stage.play(story)
-    return [entry.shown() for entry in stage.events.since(None)[0]]
+    return [entry.to_v1_json() for entry in stage.events.since(None)[0]]
 
 
 @pytest.mark.parametrize(

@@ -178,7 +178,7 @@ def on_volumes() -> StageWithHistory:
 
 
 def history(stage: StageWithHistory) -> list[str]:
-    return [entry.happening.text for entry in stage.events.since(None)[0]]
+    return [entry.event.text for entry in stage.events.since(None)[0]]
 
 
 def test_the_volume_on_an_agent_that_was_marked_gone_is_named() -> None:

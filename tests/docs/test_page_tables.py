@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from etcdmesos.cli import ctl
-from etcdmesos.cli.flags import default
+from etcdmesos.cli.flags import default_text
 from etcdmesos.cli.pages import codes, commands, http_api, metrics, simulation
 from etcdmesos.cli.pages.programs import PROGRAMS
 from etcdmesos.cluster.reason import Code
@@ -48,7 +48,7 @@ def test_exactly_the_flags_of_a_command_are_reachable_from_its_section(heading):
     for flag in flags:
         row = rows[flag.name].replace("`", "")
         assert flag.help.replace("`", "") in row
-        assert default(flag) == "false" or default(flag) in row
+        assert default_text(flag) == "false" or default_text(flag) in row
         assert flag.required == (f"`-{flag.name}` is **required**" in text)
 
 

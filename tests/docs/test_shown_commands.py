@@ -20,7 +20,7 @@ from tests.docs.test_links import PAGES, ROOT
 
 FILES = [*PAGES, ROOT / "docs/alerts.yaml", ROOT / "etcdmesos/cluster/status/advice.yaml"]
 FLAGS = {name.removeprefix("etcd-mesos-"): flags for name, _, flags in PROGRAMS}
-FLAGS["local"] += local.PASSED_ON
+FLAGS["local"] += local.FORWARDED_FLAGS
 FLAGS["sim"] += sim.SCHEDULER_FLAGS
 COMMANDS = {command.name: command for command in ctl.COMMANDS}
 CTL_FLAGS = [*ctl.FLAGS, *(flag for command in ctl.COMMANDS for flag in command.own_flags())]
@@ -78,14 +78,14 @@ def wrong_ctl_arguments(arguments):
     else:
         flags = (*ctl.FLAGS, *command.own_flags())
         yield from (f"{name} {flag}" for flag in wrong_flags(arguments, flags))
-        has_choices = {"action", "state", "shell", "finding?"} & {*command.words}
-        if has_choices and action[:1].islower() and action not in command.first_words():
+        has_choices = {"action", "state", "shell", "finding?"} & {*command.positionals}
+        if has_choices and action[:1].islower() and action not in command.first_argument_choices():
             yield f"{name} {action}"
 
 
 def positional(arguments):
     """Yield the arguments of etcd-mesos-ctl that are neither flags nor their values."""
-    with_value = {name for flag in CTL_FLAGS if flag.kind is not boolean for name in flag.written}
+    with_value = {name for flag in CTL_FLAGS if flag.kind is not boolean for name in flag.spellings}
     words = iter(arguments.split())
     for word in words:
         if word in with_value:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.certificates.contents import members_name
 from tests.end_to_end.commands import ctl
 from tests.support.authorities import Ca
@@ -85,4 +85,6 @@ class Certificates:
     ) -> IdentityProvider:
         """For a Python client; `trusting` is a file of CAs to use instead of this one."""
         ca, certificate, key = self.files.values()
-        return of_files(str(trusting or ca), certificate, key, members_name(f"etcd-{cluster_name}"))
+        return identity_from_files(
+            str(trusting or ca), certificate, key, members_name(f"etcd-{cluster_name}")
+        )

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import define, field
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import members_name
@@ -98,7 +98,9 @@ class Elsewhere:
         shop = self.folder / "shop.crt"
         if not shop.exists():
             self.certify("shop")
-        return of_files(self.files[0], str(shop), str(shop.with_suffix(".key")), server_name=NAME)
+        return identity_from_files(
+            self.files[0], str(shop), str(shop.with_suffix(".key")), server_name=NAME
+        )
 
     def leader(self, url: str) -> str:
         try:

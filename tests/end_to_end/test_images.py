@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.sandbox.own_data import find
+from etcdmesos.adapters.sandbox.own_data import find_member_data
 from etcdmesos.executor.commands import OwnData
 from etcdmesos.local_mesos import process_tree
 from tests.end_to_end.credentials import token_flag
@@ -54,7 +54,7 @@ def restore_power(mesos, here, *flags: str):
 def databases(here) -> dict[str, int]:
     """The inode of each running member's database.  Fails unless the member is in the image."""
     found = {}
-    for pid in process_tree.members(set(), marks=(f"{here.folder}/mesos/",)):
+    for pid in process_tree.container_pids(set(), marks=(f"{here.folder}/mesos/",)):
         for name in GANG:
             process = Path(f"/proc/{pid}")
             if (database := process / f"cwd/data/{name}/member/snap/db").exists():
@@ -95,7 +95,7 @@ def test_a_power_cut_loses_nothing(mesos, here, cuts, flags):
     # A scheduler that knows only the first sandbox still leads the next task to the data.
     for first, last in zip(before["members"], after["members"], strict=True):
         own, ours = OwnData(sandbox=first["sandbox"], member_id=""), Path(last["sandbox"])
-        assert find(own, ours, last["name"]).samefile(ours / "data" / last["name"])
+        assert find_member_data(own, ours, last["name"]).samefile(ours / "data" / last["name"])
 
 
 @pytest.mark.long

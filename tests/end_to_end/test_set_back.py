@@ -7,7 +7,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.backups.keys import Difference, Entry
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.json_api import call, coded, keys
@@ -29,7 +29,7 @@ def test_deleted_keys_come_back(tmp_path: Path) -> None:
         local_cluster(tmp_path, *flags) as here,
         proxy(here.stand.master, VERSION, f"-data-dir={tmp_path}/proxy") as through,
     ):
-        write(Keys([Gateway(url, LIMIT) for url in here.endpoints()]))
+        write(KeyClient([Gateway(url, LIMIT) for url in here.endpoints()]))
         until(lambda: here.stats()["backups"]["count"], "the first backup")
         take_lock(here.endpoints()[0], "former-secret")
         for url in here.endpoints():  # any member may give the backup
@@ -69,7 +69,7 @@ def take_lock(url: str, holder: str) -> None:
     call(url, "/v3/kv/put", {"key": coded("/lock"), "value": coded(holder), "lease": lease})
 
 
-def write(keys: Keys) -> None:
+def write(keys: KeyClient) -> None:
     for first in range(0, COUNT, AT_ONCE):
         texts = [f"/orders/{n:05}".encode() for n in range(first, first + AT_ONCE)]
         wanted = [Difference(in_backup=Entry(key=t, value=t), in_cluster=None) for t in texts]

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, Self
 from attrs import define, field
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.client import client_of, etcd3, grpc
+from etcdmesos.adapters.etcd.client import cluster_client, etcd3, grpc
 from tests.end_to_end.stand import until
 from tests.support import waiting
 from tests.support.real_etcd import PATIENCE
@@ -50,7 +50,7 @@ def _client(
     urls: Sequence[str], user: str, identity: IdentityProvider | None, timeout: float
 ) -> Any:
     name, _, password = user.partition(":")
-    return client_of(urls, timeout, name, password, identity)
+    return cluster_client(urls, timeout, name, password, identity)
 
 
 def connected(urls: Sequence[str], user: str = "", identity: IdentityProvider | None = None) -> Any:

@@ -10,7 +10,7 @@ import pytest
 
 from etcdmesos.adapters.sandbox.own_data import UnreadableLog
 from etcdmesos.adapters.sandbox.reseed import Reseed
-from etcdmesos.adapters.sandbox.v2_data import old_entry
+from etcdmesos.adapters.sandbox.v2_data import last_v2_entry
 from etcdmesos.executor.commands import SearchLog
 from etcdmesos.executor.events import LogSearched
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store, LogReport
@@ -48,19 +48,19 @@ def test_the_next_snapshot_leaves_requests_of_v2_behind(version: str, tmp_path: 
             post(member.client_url, "/v3/kv/put", {"key": key, "value": key})
 
         put("x")
-        found = old_entry(data)
+        found = last_v2_entry(data)
         assert 0 < found < 10
         work.submit(SearchLog(data_directory="m0/data"))
         assert posted.next(LogSearched).obstacle == f"entry {found} of its log is a v2 API request"
         for n in range(20):
             put(f"\x12\x03PUT\x1a{n}")
         until(lambda: list(data.glob("member/snap/*.snap")), "a snapshot")
-        until(lambda: old_entry(data) == 0, "it is in the log")
+        until(lambda: last_v2_entry(data) == 0, "it is in the log")
         work.submit(SearchLog(data_directory="m0/data"))
         assert posted.next(LogSearched).obstacle == ""
     work.close()
     with pytest.raises(UnreadableLog, match="there is no write-ahead log"):
-        old_entry(tmp_path)
+        last_v2_entry(tmp_path)
 
 
 def test_the_order_says_what_is_searched_for() -> None:
@@ -96,7 +96,7 @@ def test_v2_data_is_found_in_the_log_and_in_a_snapshot(
         def take_snapshot() -> None:
             for _ in range(21):
                 post(member.client_url, "/v3/kv/put", {"key": "eA==", "value": "eA=="})
-            until(lambda: old_entry(member.folder / "data") == 0, "a snapshot is in the log")
+            until(lambda: last_v2_entry(member.folder / "data") == 0, "a snapshot is in the log")
 
         assert obstacle() == ""
         take_snapshot()

@@ -196,7 +196,7 @@ def test_the_same_executor_code_gives_the_same_bytes(tmp_path: Path) -> None:
     (tree / ".cache").mkdir()
     (tree / ".cache/python").symlink_to(ROOT / ".cache/python")
     for name, line in {
-        "cli/flag_names.py": "OF_ANY_PROGRAM += ('new-flag',)",
+        "cli/flag_names.py": "ALL_FLAG_NAMES += ('new-flag',)",
         "cluster/controller.py": "NEW = 1",
         "released_names.py": "NEW = 1",
         "statecharts/cluster.md": "A new sentence.",

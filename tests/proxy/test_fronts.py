@@ -18,7 +18,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.etcd.http import Deadline, ask
+from etcdmesos.adapters.etcd.http import Deadline, send_request
 from etcdmesos.adapters.processes.front import FrontProcess
 from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.daemons.proxy import fronts
@@ -171,7 +171,9 @@ def test_a_proxy_has_its_certificate_before_members_do(
 def _answers(front: Front) -> bool:
     """Whatever it says."""
     try:
-        return bool(ask(f"http://{front.listen}", "/health", Deadline.of(PATIENCE)).body)
+        return bool(
+            send_request(f"http://{front.listen}", "/health", Deadline.from_now(PATIENCE)).body
+        )
     except GatewayError:
         return False
 
@@ -321,7 +323,7 @@ def _told(version: str, endpoints: str, log: Path, value: bytes, *flags: str) ->
 
 
 def _watches(member: EtcdProcess) -> int:
-    told = ask(member.client_url, "/metrics", Deadline.of(PATIENCE)).body
+    told = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
     found = re.search(rb"^etcd_debugging_mvcc_watcher_total (\d+)", told, re.MULTILINE)
     return int(found[1]) if found is not None else 0
 
@@ -336,7 +338,7 @@ def _promoted(gateway: Gateway, member_id: str) -> bool:
 
 def _reads(member: EtcdProcess) -> int:
     """Return how many reads clients have sent to `member`."""
-    metrics = ask(member.client_url, "/metrics", Deadline.of(PATIENCE)).body
+    metrics = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
     match = re.search(rb'(?m)^grpc_server_started_total\{grpc_method="Range",.*\} (\d+)', metrics)
     return int(match[1]) if match is not None else 0
 

@@ -64,7 +64,9 @@ class Machine:
         self.copy("proxy.yaml", *TLS_FILES)
         self.from_init = flags.to_config(
             ProxyConfig,
-            flags.values_of(proxy_flags.FLAGS, config_file.read(proxy_flags.FLAGS, "proxy.yaml")),
+            flags.parse_settings(
+                proxy_flags.FLAGS, config_file.read(proxy_flags.FLAGS, "proxy.yaml")
+            ),
         )
         self.config = evolve(
             self.from_init,

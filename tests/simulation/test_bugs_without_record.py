@@ -88,4 +88,4 @@ def test_the_real_code_passes(story: Story) -> None:
 def test_the_oracles_see_the_keys_of_a_cluster_whose_record_was_rebuilt() -> None:
     world = serving()
     rebuild(world)
-    assert world.observer.settled().keys >= world.books.acknowledged.keys()
+    assert world.observer.settled().keys >= world.ledger.acknowledged.keys()

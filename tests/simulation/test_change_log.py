@@ -20,8 +20,8 @@ def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
     settle(world)
     _, served = world.observer.copies.served()
     assert served is not None
-    assert world.books.acknowledged.keys() <= served
-    assert world.books.checks["the_log_has_no_silent_hole"] == 1
+    assert world.ledger.acknowledged.keys() <= served
+    assert world.ledger.checks["the_log_has_no_silent_hole"] == 1
 
 
 def test_a_reseed_takes_the_last_writes_from_the_log() -> None:
@@ -42,7 +42,7 @@ def test_segments_are_deleted_with_their_backups() -> None:
 def test_the_target_has_every_write_within_the_interval() -> None:
     world = log_moments.followed(probe_interval=0.5)
     for _ in range(4):
-        newest = max(write.revision for write in world.books.acknowledged.values())
+        newest = max(write.revision for write in world.ledger.acknowledged.values())
         world.run(log_moments.INTERVAL)
         fetched = world.operator.fetch()
         assert isinstance(fetched, BackupChecked)
@@ -56,4 +56,4 @@ def test_a_volume_may_be_destroyed_if_the_stored_log_has_its_last_writes() -> No
     world.operator.restore(over_living=True)
     world.scheduler.crash_before(lambda command: isinstance(command, DestroyVolumes))
     reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
-    assert world.books.checks["volumes_of_members_stay"] == 2
+    assert world.ledger.checks["volumes_of_members_stay"] == 2

@@ -64,7 +64,7 @@ def test_a_backup_is_taken_of_a_sound_member() -> None:
     settle(world, 300.0)
     assert world.storage is not None
     assert not any(one.state.flips for one in world.storage.snapshots().values())
-    assert world.storage.sound_ones()[-1].member not in kept(world)
+    assert world.storage.intact_backups()[-1].member not in kept(world)
 
 
 def test_a_corrupt_survivor_becomes_the_seed_only_when_the_operator_names_it() -> None:

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.admin.event_keeper import PAUSE, KeptEvents
+from etcdmesos.adapters.admin.event_keeper import WRITE_INTERVAL, StoredEvents
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
-from etcdmesos.adapters.admin.step_log import happenings
+from etcdmesos.adapters.admin.step_log import entries_of_step
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.state.events import ReplaceAsked
@@ -44,7 +44,7 @@ class ToldWorld(World):
     def __init__(self, options: Options, folder: Path) -> None:
         super().__init__(options)
         self.store = FileHistory(folder, "")
-        self.told: dict[int, tuple[EventLog, KeptEvents]] = {}
+        self.told: dict[int, tuple[EventLog, StoredEvents]] = {}
         """By scheduler process."""
         self.kept_at = 0.0
         self.morning = datetime.now(UTC) - timedelta(days=1)
@@ -57,15 +57,15 @@ class ToldWorld(World):
             return
         if fact.process not in self.told:
             log = EventLog()
-            self.told[fact.process] = log, KeptEvents(log, self.store)
+            self.told[fact.process] = log, StoredEvents(log, self.store)
         log, kept = self.told[fact.process]
         self.shown = fact.step.model, fact.now
         at = self.morning + timedelta(seconds=self.clock.now)
-        for happening in happenings(log, fact.event, fact.before, fact.step, fact.now):
+        for happening in entries_of_step(log, fact.event, fact.before, fact.step, fact.now):
             log.add(happening, fact.now, at)
-        if fact.step.model.may_change_record and self.clock.now >= self.kept_at + PAUSE:
+        if fact.step.model.may_change_record and self.clock.now >= self.kept_at + WRITE_INTERVAL:
             self.kept_at = self.clock.now
-            kept.keep()
+            kept.save()
 
     @property
     def events(self) -> EventLog:
@@ -95,15 +95,15 @@ def test_a_day_with_three_schedulers_killed_is_told_whole(day: ToldWorld) -> Non
     times = [entry.time - day.morning for entry in told]
     assert times == sorted(times)
     assert times[0] < timedelta(minutes=1) < timedelta(hours=18) < times[-1]
-    phases = [about for entry in told if "phase" in (about := entry.happening.about)]
+    phases = [about for entry in told if "phase" in (about := entry.event.about)]
     assert [about["phase"] for about in phases[:2]] == ["bootstrapping", "healthy"]
     assert all(about.get("serving", True) for about in phases[1:])
-    given, ended = (e.happening.text for e in told if e.happening.kind is HistoryKind.ORDER)
+    given, ended = (e.event.text for e in told if e.event.kind is HistoryKind.ORDER)
     assert given.startswith("alice requested replace (member etcd-1): etcd-1 will be removed once")
     assert (
         ended == "replace (member etcd-1), requested by alice, has ended: etcd-1 has been replaced"
     )
-    assert day.events.orders() == []
+    assert day.events.unfinished_orders() == []
 
 
 @needs_browser

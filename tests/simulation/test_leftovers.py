@@ -28,8 +28,8 @@ def test_lost_writes_are_kept(story: Callable[..., World], options: dict[str, An
     """Each write that clients were told of, and that the cluster lacks, is in a measured copy."""
     world = story(**options)
     settle(world, 300.0)
-    books, leftovers = world.books, durable(world).leftovers
-    lost = [one.revision for one in books.acknowledged.values() if books.data.is_given_up(one)]
+    books, leftovers = world.ledger, durable(world).leftovers
+    lost = [one.revision for one in books.acknowledged.values() if books.data.was_left_behind(one)]
     assert phase(world) == "healthy"
     assert tuple(one.name for one in leftovers) == AHEAD
     assert min(one.base for one in leftovers) < min(lost)

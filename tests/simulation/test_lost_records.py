@@ -38,7 +38,7 @@ def assert_restarted_with_every_write(world: World) -> None:
     settle(world, 300.0)
     assert phase(world) == "healthy", status(world)
     assert not durable(world).recoveries
-    assert world.observer.copies.served()[1] >= world.books.acknowledged.keys()
+    assert world.observer.copies.served()[1] >= world.ledger.acknowledged.keys()
 
 
 @pytest.mark.parametrize("options", [{}, {"cluster_size": 1}, {"cluster_size": 5, "tls": True}])

@@ -11,7 +11,7 @@ from attrs import frozen
 
 from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.simulation.faults.operations import LESS, MachineScheduled
+from etcdmesos.simulation.faults.operations import REDUCED_CPUS, MachineScheduled
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.worst_moments import (
@@ -100,7 +100,9 @@ OPERATIONS = {
         lambda world: _in_another_task(durable(world)),
     ),
     "rollout": Operation(
-        begin_a_rollout, lambda record: record.rollout, lambda world: cpus(world) == [LESS] * 3
+        begin_a_rollout,
+        lambda record: record.rollout,
+        lambda world: cpus(world) == [REDUCED_CPUS] * 3,
     ),
     "undone rollout": Operation(
         undo_a_rollout,

@@ -315,7 +315,7 @@ def found_by_chance(bug: PlantedBug) -> tuple[int, Outcome]:
 def test_there_are_enough() -> None:
     assert len(registered()) >= 25
     for bug in registered().values():
-        assert bug.story.endswith((".", ")", ").")), f"{bug.name} has no story"
+        assert bug.description.endswith((".", ")", ").")), f"{bug.name} has no story"
 
 
 def test_a_replaced_function_reaches_the_modules_that_import_it() -> None:

@@ -10,12 +10,12 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.simulation.faults.recoveries import (
     BackupRots,
-    at_stage,
-    kill_everybody,
+    kill_all_containers,
+    on_restore_stage,
 )
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
-from etcdmesos.simulation.simulated.backups.storage import PARTY
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.worst_moments import durable, healthy, phase, reach
@@ -28,7 +28,7 @@ def lost(**options: Any) -> World:
     """A world whose members have all died after their first backup began to count."""
     world = World(Options(seed=1, backup_interval=1800.0, **options))
     world.start()
-    counted = world.books.checks
+    counted = world.ledger.checks
 
     def unfinished() -> bool:
         return not counted["only_the_sound_count"]
@@ -36,7 +36,7 @@ def lost(**options: Any) -> World:
     world.clock.run_while(unfinished, WITHIN)
     assert not unfinished()
     # If they died one by one, the scheduler might add a learner in between.
-    kill_everybody(world, within=0.0)
+    kill_all_containers(world, within=0.0)
     return world
 
 
@@ -77,8 +77,8 @@ def test_the_one_before_it_is_taken_where_that_is_allowed() -> None:
     before = world.operator.restorable()[-2].name
     world.inject(BackupRots(pick=1))
     assert ended(world)[:2] == ("healthy", 1)
-    assert world.books.durable is not None
-    assert world.books.durable.restores[0].source == before
+    assert world.ledger.saved_record is not None
+    assert world.ledger.saved_record.restores[0].source == before
 
 
 @pytest.mark.parametrize("seconds", [0.0, 1.0])
@@ -92,14 +92,14 @@ def test_an_address_is_void_with_the_scheduler_that_gave_it_out(seconds: float) 
         killed.append(task_id)
         world.clock.call_after(seconds, world.scheduler.kill)
 
-    at_stage(world, FETCHING, kill)
+    on_restore_stage(world, FETCHING, kill)
     world.clock.run_while(lambda: not killed, WITHIN)
     world.run(seconds + 0.1)
     assert world.storage is not None
-    assert not world.storage.loans
+    assert not world.storage.downloads
     assert ended(world)[:2] == ("healthy", 1)
-    assert world.books.durable is not None
-    assert killed == [f"{world.books.durable.restores[0].member}-1"]
+    assert world.ledger.saved_record is not None
+    assert killed == [f"{world.ledger.saved_record.restores[0].member}-1"]
 
 
 def test_a_new_cluster_begins_from_what_another_one_left() -> None:
@@ -114,8 +114,8 @@ def test_a_new_cluster_begins_from_what_another_one_left() -> None:
 def test_a_new_cluster_waits_for_its_backup_and_never_begins_empty() -> None:
     options = Options(seed=1, backup_interval=1800.0, restore_from=True, backups_lost=True)
     world = World(options)
-    world.network.cut("scheduler-a", PARTY)
-    world.network.cut("scheduler-b", PARTY)
+    world.network.cut("scheduler-a", BACKUP_ENDPOINT)
+    world.network.cut("scheduler-b", BACKUP_ENDPOINT)
     world.start()
     world.run(10.0)
     phase, restores, waits = ended(world)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
@@ -65,7 +65,7 @@ def test_a_reseed_looks_again_before_it_chooses_a_seed(mounted: bool) -> None:
 def test_a_look_that_finds_nothing_does_not_end_the_reseed() -> None:
     """The agents have new IDs, so the members' earlier tasks stay unreachable."""
     world = scenarios.written_to(**VOLUMES)
-    for host in hosts(world)[1:]:
+    for host in hosts_with_executors(world)[1:]:
         world.mesos.power_off(host)
         world.hosts[host].disk.unmount()
     world.run(25.0)

@@ -179,7 +179,7 @@ def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
     world = World(evolve(options, change_log_interval=logged, proxy=kind.group == "proxy"))
     world.start()
     world.run(10.0 + logged)
-    masters.schedule(world, "of-somebody-else")  # so there is one to be posted again
+    masters.schedule_maintenance(world, "of-somebody-else")  # so there is one to be posted again
     fault = kind(pick=8, seconds=5.0)
     assert fault.available(world)
     world.inject(fault)

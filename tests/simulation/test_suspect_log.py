@@ -20,7 +20,7 @@ def has_marks(world):
 def test_the_log_is_read_again_and_a_backup_is_taken():
     world = moments.a_corrupt_leader_is_followed()
     assert has_marks(world)
-    assert world.storage.sound_ones()[-1].reason == FOR_CHANGE_LOG
+    assert world.storage.intact_backups()[-1].reason == FOR_CHANGE_LOG
     assert len(restorable_windows(world.scheduler.model)) == 1
     settle(world, 300.0)
 
@@ -58,7 +58,7 @@ def test_the_log_is_marked_if_the_leader_dies_after_one_difference():
 
 def recovered_keys(world):
     reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
-    return world.observer.damage.voters()[0].raft.state.keys
+    return world.observer.damage.damaged_voters()[0].raft.state.keys
 
 
 @pytest.mark.parametrize("full", [False, True], ids=["marked", "the target takes no marks"])

@@ -85,6 +85,6 @@ def test_an_uninstalled_cluster_leaves_nothing() -> None:
     for scheduler in world.schedulers:
         scheduler.kill()
     world.run(60.0)
-    assert world.books.durable is None
+    assert world.ledger.saved_record is None
     assert world.mesos.executors() == ()
     assert not world.etcd.processes

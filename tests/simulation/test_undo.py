@@ -9,7 +9,7 @@ from etcdmesos.backups.purpose import purpose
 from etcdmesos.cluster.state.commands import VerifyBackup
 from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.faults.base import at_order
+from etcdmesos.simulation.faults.base import on_executor_command
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.undo_moments import (
     a_busy_cluster_is_rolled_back,
@@ -21,8 +21,8 @@ from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 def assert_serves_the_first_clusters_writes(world: World) -> None:
     reach(world, lambda: phase(world) == "healthy")
-    first = next(iter(world.books.data.clusters))
-    written = {key for key, write in world.books.acknowledged.items() if write.cluster == first}
+    first = next(iter(world.ledger.data.clusters))
+    written = {key for key, write in world.ledger.acknowledged.items() if write.cluster == first}
     assert written
     assert written <= world.observer.copies.served()[1]
 
@@ -69,7 +69,7 @@ def test_the_next_scheduler_completes_the_undo() -> None:
 
 def test_the_rollback_is_abandoned_if_the_target_rejects_the_last_writes() -> None:
     world = busy_cluster()
-    at_order(world, orders.Hold, lambda _: setattr(world.storage, "full", True))
+    on_executor_command(world, orders.Hold, lambda _: setattr(world.storage, "full", True))
     roll_back(world)
     assert not durable(world).restores
     assert_serves_the_first_clusters_writes(world)
@@ -79,7 +79,7 @@ def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
     """The last writes may be only on the disks of the two others."""
     world = busy_cluster(volume_size=1024.0)
     for executor in list(world.executors.running)[:2]:
-        at_order(world, orders.Hold, lambda _, executor=executor: executor.kill())
+        on_executor_command(world, orders.Hold, lambda _, executor=executor: executor.kill())
     roll_back(world)
     assert not durable(world).restores
     assert_serves_the_first_clusters_writes(world)
@@ -95,7 +95,7 @@ def test_a_cluster_that_is_lost_during_a_rollback_is_restored_from_the_undo() ->
         for executor in tuple(world.executors.running):
             executor.kill()
 
-    at_order(world, orders.FetchBackup, lose_all_members)
+    on_executor_command(world, orders.FetchBackup, lose_all_members)
     roll_back(world)
     reach(world, lambda: bool(durable(world).restores))
     assert not durable(world).restores[-1].by_operator
@@ -106,9 +106,11 @@ def fail_the_first_copy(world: World, until: type[orders.Order]) -> None:
     def fill_disk(order: orders.Order) -> None:
         disk = host_of(world, order).disk
         disk.full = True
-        at_order(world, until, lambda _: setattr(disk, "full", False))
+        on_executor_command(world, until, lambda _: setattr(disk, "full", False))
 
-    at_order(world, orders.MeasureCopy, lambda order: world.clock.call_after(0, fill_disk, order))
+    on_executor_command(
+        world, orders.MeasureCopy, lambda order: world.clock.call_after(0, fill_disk, order)
+    )
 
 
 def test_another_member_provides_the_undo_if_a_copy_fails() -> None:

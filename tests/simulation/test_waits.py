@@ -11,10 +11,10 @@ from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.cluster.status.why import why
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.addresses import AddressesChanged
-from etcdmesos.simulation.faults.base import at_order, hit
-from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.base import cause_failure, on_executor_command
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.records import RecordLost
-from etcdmesos.simulation.oracles.writes import unfinished
+from etcdmesos.simulation.oracles.writes import liveness_problem
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
@@ -91,15 +91,15 @@ def test_a_rebuilt_record_without_backups_waits_for_the_operators_reseed() -> No
     world.run(AT_ONCE)
     assert "if this cluster had a backup, it is missing" in status(world)
     settled, model = world.observer.settled(), world.scheduler.model
-    assert not unfinished(settled, model)
-    assert "allows a reseed" in unfinished(evolve(settled, operator=True), model)
+    assert not liveness_problem(settled, model)
+    assert "allows a reseed" in liveness_problem(evolve(settled, operator=True), model)
     world.operator.reseed()
     reach(world, lambda: phase(world) == "healthy")
 
 
 def test_a_machine_that_is_still_off_is_awaited() -> None:
     world = written_to(3)
-    late = hosts(world)[0]
+    late = hosts_with_executors(world)[0]
     readdress(world, 2)
     world.mesos.power_off(late)
     world.run(2 * AT_ONCE)
@@ -135,10 +135,10 @@ def test_an_interrupted_reseed_ends_at_the_new_address(
     command: type[orders.Order], victim: str
 ) -> None:
     world = written_to(1)
-    at_order(
+    on_executor_command(
         world,
         command,
-        lambda sent: world.clock.call_after(0.01, hit, world, victim, sent.task_id, 10.0),
+        lambda sent: world.clock.call_after(0.01, cause_failure, world, victim, sent.task_id, 10.0),
     )
     readdress(world, 1)
     world.run(AT_ONCE)
@@ -158,7 +158,7 @@ def test_a_finished_restart_does_not_delay_a_reseed() -> None:
 
 def test_a_restarted_member_does_not_wait_for_resources() -> None:
     world = written_to(3)
-    first, *_ = machines = hosts(world)
+    first, *_ = machines = hosts_with_executors(world)
     for machine in machines:
         world.mesos.power_off(machine)
     world.mesos.power_on(first)

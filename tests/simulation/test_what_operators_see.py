@@ -22,7 +22,7 @@ from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
-from tests.simulation.scenarios.worst_moments import LESS, phase, reach
+from tests.simulation.scenarios.worst_moments import REDUCED_CPUS, phase, reach
 from tests.simulation.test_history import ToldWorld
 
 PROBE = 3.0
@@ -57,10 +57,10 @@ class Watched(ToldWorld):
         return [line.text for line in overview(self.status(), now, 80, verbose=False)]
 
     def history(self):
-        return [entry.shown() for entry in self.events.since(None)[0]]
+        return [entry.to_v1_json() for entry in self.events.since(None)[0]]
 
     def incidents(self):
-        return incidents(self.history(), self.books.durable, self.unix)
+        return incidents(self.history(), self.ledger.saved_record, self.unix)
 
     def switch_off(self, *names):
         for name in names:
@@ -184,7 +184,7 @@ def test_an_incident_admits_a_loss_whose_event_was_never_stored(world):
     world.switch_off("etcd-1", "etcd-2")
     world.run(400.0)
     stored = [event for event in world.history() if "data" not in event["about"]]
-    (incident,) = incidents(stored, world.books.durable, world.unix)
+    (incident,) = incidents(stored, world.ledger.saved_record, world.unix)
     assert incident["data_lost"]
     assert [incident["data"]] == [one["data"] for one in world.incidents()]
 
@@ -256,7 +256,7 @@ def restart_two(world):
 
 
 def roll_out(world):
-    world.restart_schedulers(cpus=LESS)
+    world.restart_schedulers(cpus=REDUCED_CPUS)
     reach(world, lambda: phase(world) == "healthy")
     world.scheduler.post(RolloutAsked(number=1, action="start"))
 

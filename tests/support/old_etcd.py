@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
@@ -57,4 +57,4 @@ def old_tls(folder: Path) -> tuple[tuple[str, ...], IdentityProvider]:
     files = {"trusted-ca": "old.crt", "cert": "root.crt", "key": "root.key"}
     options = [f"{flag}-file={folder / name}" for flag, name in files.items()]
     both = (f"--{peer}{one}" for peer in ("", "peer-") for one in (*options, "client-cert-auth"))
-    return tuple(both), of_files(*(str(folder / name) for name in files.values()))
+    return tuple(both), identity_from_files(*(str(folder / name) for name in files.values()))

@@ -27,26 +27,26 @@ from etcdmesos.loggers import get_logger
 log = get_logger(__name__)
 
 
-PIECE = 32 * 1024
+PIECE_BYTES = 32 * 1024
 """The approximate size of a full piece.  The open piece is rewritten for each new event."""
 
 
-MOST = 1024 * 1024
+MAX_TOTAL_BYTES = 1024 * 1024
 """Bytes of all pieces.  Operators' commands are evicted last, but may take only half of them."""
 
 
-LONGEST = timedelta(days=31)
+MAX_AGE = timedelta(days=31)
 
 
-PAUSE = 1.0
+WRITE_INTERVAL = 1.0
 """Seconds between two writes."""
 
 
-COUNTS_PAUSE = 60.0
+COUNTS_WRITE_INTERVAL = 60.0
 """Seconds between two writes that only update the counts of repeated events."""
 
 
-AGAIN = 10.0
+RETRY_SECONDS = 10.0
 """Seconds after which a store that failed is tried again."""
 
 
@@ -74,7 +74,7 @@ class _Piece:
         return cls(len(data), last, bool(entries) and all(entry.is_command for entry in entries))
 
 
-class KeptEvents:
+class StoredEvents:
     """The stored copy of one EventLog.  Only one thread may call `save`."""
 
     def __init__(self, events: EventLog, store: HistoryStore) -> None:
@@ -92,7 +92,7 @@ class KeptEvents:
         self._continued_piece = ""
         """Another scheduler's piece, whose lines were copied into the open piece."""
 
-    def keep(self, *, counts: bool = True) -> None:
+    def save(self, *, counts: bool = True) -> None:
         """Write this scheduler's new events.  The first call also loads the stored history.
 
         Without `counts`, repeats alone cause no write.  Raises StoreUnavailable, and the next call
@@ -100,16 +100,16 @@ class KeptEvents:
         """
         if self._pieces is None:
             self._load()
-        changes, position = self._events.news(self._position)
+        changes, position = self._events.changes_since(self._position)
         own_entries = [entry for entry in changes if entry.origin == self._events.origin]
-        if counts or any(entry.place > self._position for entry in own_entries):
-            for entry in sorted(own_entries, key=lambda entry: entry.changed):
-                if sum(map(len, self._lines.values())) > PIECE:
+        if counts or any(entry.position > self._position for entry in own_entries):
+            for entry in sorted(own_entries, key=lambda entry: entry.last_position):
+                if sum(map(len, self._lines.values())) > PIECE_BYTES:
                     self._write_open_piece()
                     self._start_new_piece()
                 self._lines[entry.id] = _encode_entry(entry)
                 self._last_event_time = entry.last_time
-                self._position = entry.changed
+                self._position = entry.last_position
                 self._unwritten = True
             self._position = position
         if self._unwritten:
@@ -128,10 +128,10 @@ class KeptEvents:
             pieces[name] = _Piece.of(data, piece_entries)
         self._pieces = pieces
         self._start_new_piece()
-        if pieces and len(data) < PIECE:
+        if pieces and len(data) < PIECE_BYTES:
             self._continued_piece = list(pieces)[-1]
             self._lines = {0: b"".join(line + b"\n" for line in data.splitlines())}
-        self._events.recall(entries)
+        self._events.merge_stored(entries)
 
     def _start_new_piece(self) -> None:
         """Open an empty piece, whose name sorts after all others."""
@@ -155,15 +155,18 @@ class KeptEvents:
         pieces = self._pieces
         assert pieces is not None
         for name, piece in list(pieces.items()):
-            if name != self._open_piece and self._last_event_time - piece.last > LONGEST:
+            if name != self._open_piece and self._last_event_time - piece.last > MAX_AGE:
                 self._remove(name)
-        while len(pieces) > 1 and sum(piece.size for piece in pieces.values()) > MOST:
+        while len(pieces) > 1 and sum(piece.size for piece in pieces.values()) > MAX_TOTAL_BYTES:
             names = list(pieces)
             spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
             oldest = names[len(spared)]  # the open piece is the last, and is never spared
-            if oldest == self._open_piece or sum(pieces[name].size for name in spared) > MOST // 2:
+            if (
+                oldest == self._open_piece
+                or sum(pieces[name].size for name in spared) > MAX_TOTAL_BYTES // 2
+            ):
                 self._remove(names[0])
-            elif spared and pieces[spared[-1]].size < PIECE:
+            elif spared and pieces[spared[-1]].size < PIECE_BYTES:
                 self._keep_commands(spared[-1], oldest)
             else:
                 self._keep_commands(oldest)
@@ -187,14 +190,14 @@ class KeptEvents:
 
 
 def _encode_entry(entry: Entry) -> bytes:
-    return json.dumps(entry.shown()).encode() + b"\n"
+    return json.dumps(entry.to_v1_json()).encode() + b"\n"
 
 
 def _decode_entries(data: bytes) -> Iterator[Entry]:
     """Yield the events in a piece.  Skip lines that are damaged or in an unknown format."""
     for line in data.splitlines():
         try:
-            yield Entry.of(json.loads(line))
+            yield Entry.from_v1_json(json.loads(line))
         except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
             continue
 
@@ -208,10 +211,10 @@ class EventKeeper:
         self._closed = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start saving past and future events when this scheduler becomes active.  Never blocks."""
         if self._thread is None:
-            stored = KeptEvents(self._events, self._store)
+            stored = StoredEvents(self._events, self._store)
             self._thread = threading.Thread(
                 target=self._run, args=(stored,), name="event-keeper", daemon=True
             )
@@ -223,23 +226,23 @@ class EventKeeper:
         if self._thread is not None:
             self._thread.join(_CLOSE_SECONDS)
 
-    def dissolve(self) -> None:
+    def delete_history(self) -> None:
         """Delete the stored history.  Call this after `close`, once the cluster is removed."""
         try:
             self._store.dissolve()
         except StoreUnavailable as error:
             log.warning("the history could not be deleted", extra={"reason": str(error)})
 
-    def _run(self, stored: KeptEvents) -> None:
+    def _run(self, stored: StoredEvents) -> None:
         last_error = ""
         closing = False
         counts_due = 0.0
         while not closing:
             closing = self._closed.is_set()  # if so, save one last time
             if counts := closing or time.monotonic() >= counts_due:
-                counts_due = time.monotonic() + COUNTS_PAUSE
+                counts_due = time.monotonic() + COUNTS_WRITE_INTERVAL
             try:
-                stored.keep(counts=counts)
+                stored.save(counts=counts)
                 last_error = ""
             except StoreUnavailable as error:
                 if not last_error:
@@ -248,4 +251,4 @@ class EventKeeper:
             except Exception:
                 log.exception("events are no longer stored because of an internal error")
                 return
-            self._closed.wait(AGAIN if last_error else PAUSE)
+            self._closed.wait(RETRY_SECONDS if last_error else WRITE_INTERVAL)

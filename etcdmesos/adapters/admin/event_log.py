@@ -23,13 +23,13 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 KEPT = 5000
 """Events in memory.  Operators' commands are evicted last, but may take only half of the space."""
-SAID_AGAIN = 600.0
+LOG_AGAIN_SECONDS = 600.0
 """Seconds after which an event that keeps repeating is logged again."""
-REPEATS_WITHIN = 3600.0
+REPEAT_WINDOW_SECONDS = 3600.0
 """An event that recurs after a longer pause than this gets a new entry."""
-FLAPS = 5
+MAX_FLAPPING_ENTRIES = 5
 """An event that alternates with others gets this many entries, and is then only counted."""
-SERIES = 200
+MAX_SERIES = 200
 """The number of different events that are watched for repeats at one time."""
 
 _GLOBAL_ID = re.compile("([0-9a-f]{8})-([0-9]{1,18})")
@@ -44,22 +44,22 @@ class Entry:
     origin: str
     """The random ID of the scheduler process that logged the event."""
     time: datetime
-    happening: HistoryEntry
-    place: int = 0
+    event: HistoryEntry
+    position: int = 0
     """The log's position when this entry was added.  Each added or repeated event advances it."""
     count: int = 1
     last_time: datetime
     """The time of the last occurrence.  `time` is that of the first."""
-    changed: int = 0
+    last_position: int = 0
     """The log's position at the last occurrence."""
 
     @property
     def is_command(self) -> bool:
         """Return whether this is an operator's command, or the result of one."""
-        return self.happening.kind is HistoryKind.ORDER
+        return self.event.kind is HistoryKind.ORDER
 
     @property
-    def shown_id(self) -> str:
+    def global_id(self) -> str:
         """Return the entry's ID in /v1, which is the same on all schedulers."""
         return f"{self.origin}-{self.id}"
 
@@ -69,20 +69,20 @@ class Entry:
         return {
             "id": self.id,
             "time": self.time.isoformat(timespec="milliseconds"),
-            "kind": self.happening.kind.value,
-            "text": self.happening.text,
-            "reason": self.happening.reason,
-            "warning": self.happening.warning,
-            "about": dict(self.happening.about),
+            "kind": self.event.kind.value,
+            "text": self.event.text,
+            "reason": self.event.reason,
+            "warning": self.event.warning,
+            "about": dict(self.event.about),
             **({"count": self.count, "last_time": last_time} if self.count > 1 else {}),
         }
 
-    def shown(self) -> dict[str, Any]:
+    def to_v1_json(self) -> dict[str, Any]:
         """Return the entry as GET /v1/events shows it."""
-        return {**self.to_json(), "id": self.shown_id}
+        return {**self.to_json(), "id": self.global_id}
 
     @classmethod
-    def of(cls, data: Mapping[str, Any]) -> Entry:
+    def from_v1_json(cls, data: Mapping[str, Any]) -> Entry:
         """Parse the output of `to_v1_json`.  Raises ValueError, KeyError and TypeError."""
         origin, number = _parse_global_id(data["id"])
         event = HistoryEntry(
@@ -96,7 +96,7 @@ class Entry:
             id=number,
             origin=origin,
             time=datetime.fromisoformat(data["time"]).astimezone(UTC),
-            happening=event,
+            event=event,
             count=int(data.get("count", 1)),
             last_time=datetime.fromisoformat(data.get("last_time", data["time"])).astimezone(UTC),
         )
@@ -113,11 +113,11 @@ def _parse_global_id(global_id: str) -> tuple[str, int]:
 class _Series:
     """The recent occurrences of one event."""
 
-    shown_id: str
+    global_id: str
     """The ID of the event's newest entry."""
     entries: int
-    seen: float
-    logged: float
+    seen_at: float
+    logged_at: float
     superseded: bool = False
 
 
@@ -151,30 +151,32 @@ class EventLog:
             position = self._next_position()
             # The timeline needs each event with `about` at its own time.
             series = None if event.about else self._series.pop(key, None)
-            if series is not None and (not series.superseded or series.entries >= FLAPS):
-                entry = self._entries[series.shown_id]
-                self._entries[series.shown_id] = evolve(
-                    entry, count=entry.count + 1, last_time=at, changed=position
+            if series is not None and (
+                not series.superseded or series.entries >= MAX_FLAPPING_ENTRIES
+            ):
+                entry = self._entries[series.global_id]
+                self._entries[series.global_id] = evolve(
+                    entry, count=entry.count + 1, last_time=at, last_position=position
                 )
-                series.seen = now
+                series.seen_at = now
                 self._series[key] = series
-                if due := now - series.logged >= SAID_AGAIN:
-                    series.logged = now
+                if due := now - series.logged_at >= LOG_AGAIN_SECONDS:
+                    series.logged_at = now
                 return due
             entry = Entry(
                 id=next(self._numbers),
                 origin=self.origin,
                 time=at,
-                happening=event,
-                place=position,
+                event=event,
+                position=position,
                 last_time=at,
-                changed=position,
+                last_position=position,
             )
-            self._entries[entry.shown_id] = entry
+            self._entries[entry.global_id] = entry
             if not event.about:
                 entries = series.entries + 1 if series else 1
                 self._series[key] = _Series(
-                    shown_id=entry.shown_id, entries=entries, seen=now, logged=now
+                    global_id=entry.global_id, entries=entries, seen_at=now, logged_at=now
                 )
             self._track_order(entry)
             self._evict()
@@ -184,32 +186,38 @@ class EventLog:
     def _update_series(self, event: HistoryEntry, now: float) -> None:
         """Forget the series that are over, and mark those that `event` supersedes."""
         for key, series in list(self._series.items()):
-            entry = self._entries.get(series.shown_id)
-            if entry is None or now - series.seen > REPEATS_WITHIN or len(self._series) > SERIES:
+            entry = self._entries.get(series.global_id)
+            if (
+                entry is None
+                or now - series.seen_at > REPEAT_WINDOW_SECONDS
+                or len(self._series) > MAX_SERIES
+            ):
                 del self._series[key]
-            elif event != entry.happening and event.supersedes(entry.happening):
+            elif event != entry.event and event.supersedes(entry.event):
                 series.superseded = True
 
     def _evict(self) -> None:
         """Drop the oldest entries above KEPT.  Spare commands until they fill half."""
         while len(self._entries) > KEPT:
             older_half = itertools.islice(self._entries.values(), KEPT // 2 + 1)
-            others = (entry.shown_id for entry in older_half if not entry.is_command)
+            others = (entry.global_id for entry in older_half if not entry.is_command)
             del self._entries[next(others, None) or next(iter(self._entries))]
 
-    def recall(self, stored: Iterable[Entry]) -> None:
+    def merge_stored(self, stored: Iterable[Entry]) -> None:
         """Add the stored entries of other schedulers, unless this log already has them.
 
         If several have the same ID, the last one has the current count.
         """
         with self._lock:
-            new = {entry.shown_id: entry for entry in stored if entry.shown_id not in self._entries}
+            new = {
+                entry.global_id: entry for entry in stored if entry.global_id not in self._entries
+            }
             entries = list(self._entries.values())
             for entry in new.values():
                 position = self._next_position()
-                entries.append(evolve(entry, place=position, changed=position))
+                entries.append(evolve(entry, position=position, last_position=position))
             entries.sort(key=lambda entry: (entry.time, entry.id))
-            self._entries = {entry.shown_id: entry for entry in entries}
+            self._entries = {entry.global_id: entry for entry in entries}
             self._evict()
             self._orders.clear()
             for entry in entries:
@@ -221,13 +229,13 @@ class EventLog:
 
     def _track_order(self, entry: Entry) -> None:
         """Update the unfinished requests if `entry` starts or ends an operator's request."""
-        about = entry.happening.about
+        about = entry.event.about
         if "ended" in about:
             self._orders.pop(str(about["ended"]), None)
         elif "order" in about and (order := order_of(about, entry.time.timestamp())) is not None:
             self._orders[order.id] = order
 
-    def orders(self) -> list[Order]:
+    def unfinished_orders(self) -> list[Order]:
         """Return the operators' requests whose result has not been logged yet."""
         with self._lock:
             return list(self._orders.values())
@@ -240,7 +248,7 @@ class EventLog:
 
         def find() -> str | None:
             own = (e for e in reversed(self._entries.values()) if e.origin == self.origin)
-            ids = (str(entry.happening.about.get("order", "")) for entry in own)
+            ids = (str(entry.event.about.get("order", "")) for entry in own)
             return next((order_id for order_id in ids if order_id.endswith(f".{number}")), None)
 
         with self._lock:
@@ -252,7 +260,7 @@ class EventLog:
             if order_id in self._orders:
                 return "in_progress", ""
             for entry in reversed(self._entries.values()):
-                event = entry.happening
+                event = entry.event
                 if event.about.get("ended") == order_id:
                     # Older schedulers stored the result only in the text.
                     result = str(event.about.get("result", event.text))
@@ -278,12 +286,14 @@ class EventLog:
         start = next((n for n, e in enumerate(entries, 1) if (e.origin, e.id) == wanted), 0)
         return entries[start:], newest
 
-    def news(self, position: int) -> tuple[list[Entry], int]:
+    def changes_since(self, position: int) -> tuple[list[Entry], int]:
         """Return the entries added or repeated after `position`, and the current position."""
         with self._lock:
             if position == self._last_position:  # the usual case
                 return [], position
-            return [e for e in self._entries.values() if e.changed > position], self._last_position
+            return [
+                e for e in self._entries.values() if e.last_position > position
+            ], self._last_position
 
     def counts(self) -> Mapping[HistoryKind, int]:
         """Return the number of events of each kind that this process has added."""

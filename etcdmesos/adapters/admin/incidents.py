@@ -72,7 +72,7 @@ def _summarise_incident(
     worst = next((event for event in verdicts if _state(event) == _DOWN), verdicts[0])
     losses = [str(event["about"]["data"]) for event in during if "data" in event["about"]]
     intact = "No data was lost." if has_ended else "No data has been discarded so far."
-    seconds, exact = _without_writes(verdicts, now)
+    seconds, exact = _seconds_without_writes(verdicts, now)
     return {
         "id": verdicts[0]["id"],
         "severity": _state(worst),
@@ -92,7 +92,7 @@ def _summarise_incident(
     }
 
 
-def _without_writes(verdicts: list[Event], now: float) -> tuple[float, bool]:
+def _seconds_without_writes(verdicts: list[Event], now: float) -> tuple[float, bool]:
     """Return the seconds without writes, and whether a scheduler saw each outage end."""
     seconds = 0.0
     exact = True

@@ -13,11 +13,11 @@ from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from etcdmesos.adapters.admin.operations import moment_in
+from etcdmesos.adapters.admin.operations import parse_moment
 from etcdmesos.adapters.admin.posts import Refused
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.restore.snapshots import Snapshots
@@ -62,7 +62,7 @@ class LeasedKeys:
         """Return the comparison for a restore with these parameters, as JSON.  Raises Refused."""
         try:
             source = evolve(
-                parse_backup_source(model, restore["source"]), at=moment_in(restore["at"])
+                parse_backup_source(model, restore["source"]), at=parse_moment(restore["at"])
             )
         except BadUsage as error:
             raise Refused(409, str(error)) from None
@@ -88,15 +88,15 @@ class LeasedKeys:
             "lines": [line for line in result["lines"] if line not in dry_run["lines"]],
         }
 
-    def _cluster_keys(self, model: Model, now: float) -> Keys:
+    def _cluster_keys(self, model: Model, now: float) -> KeyClient:
         serving = assess(model, now).agreeing
         urls = [member.client_url for member in model.record.members if member.name in serving]
         if not urls:
             raise Refused(409, "this scheduler sees no member that serves: check its status")
-        return Keys([Gateway(url, PAGE_SECONDS, self.user, self.identity) for url in urls])
+        return KeyClient([Gateway(url, PAGE_SECONDS, self.user, self.identity) for url in urls])
 
     def _compare(
-        self, check: CheckBackup, keys: Keys, users: Users, *, without_leased: bool
+        self, check: CheckBackup, keys: KeyClient, users: Users, *, without_leased: bool
     ) -> dict[str, Any]:
         """Fetch the backup, and describe how restoring it would change the cluster's leased
         keys."""
@@ -106,10 +106,10 @@ class LeasedKeys:
             if isinstance(checked, BackupDamaged):
                 raise Refused(409, describe_damage(checked, living=True))
             with (
-                snapshots.copy(checked.point, check.seconds, check.room) as path,
+                snapshots.temporary_copy(checked.point, check.seconds, check.room) as path,
                 Database(path) as database,
             ):
-                cluster = leases.collect(_with_time_limit(keys.below(b"")))
+                cluster = leases.collect(_with_time_limit(keys.read_prefix(b"")))
                 changes = leased_changes(
                     database.newest(b""), cluster, without_leased=without_leased
                 )

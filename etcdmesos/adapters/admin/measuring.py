@@ -20,7 +20,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.adapters.admin.posts import Snapshot
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError, ask
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, send_request
 from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.errors import BadUsage, StoreUnavailable
@@ -29,13 +29,13 @@ from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
-EVERY = 15
+READING_INTERVAL = 15
 """Seconds between two readings."""
-LEVELS = ((EVERY, 480), (300, 576), (3600, 744))
+LEVELS = ((READING_INTERVAL, 480), (300, 576), (3600, 744))
 """Two hours in full detail, two days, and a month: (seconds per interval, number of intervals)."""
-KEPT = "measurements"
+STORED_NAME = "measurements"
 """The name of the measurements in the history store.  They take about 50 kB."""
-KEEP_EVERY = 300.0
+SAVE_INTERVAL = 300.0
 """Seconds between two saves.  This much may be missing after a scheduler is killed."""
 _MEMBER_SECONDS = 2.0
 _CLOSE_SECONDS = 2.0
@@ -66,7 +66,7 @@ class Reading:
     """The histogram of disk commits: the count for each upper bound in seconds."""
 
     @classmethod
-    def of(cls, text: str, at: float) -> Self:
+    def parse(cls, text: str, at: float) -> Self:
         """Parse etcd's /metrics, which was read at `at`.  Raises ValueError for any other text."""
         totals = {"writes": 0.0, "db_bytes": -1.0}
         commits = {}
@@ -90,7 +90,7 @@ class Measurement:
     db_bytes: int
 
 
-def between(before: Reading, after: Reading) -> Measurement | None:
+def load_between(before: Reading, after: Reading) -> Measurement | None:
     """Return one member's load between two readings, or None if it restarted in between."""
     seconds = after.at - before.at
     writes = after.writes - before.writes
@@ -126,7 +126,7 @@ def _quantile(buckets: Mapping[float, float]) -> float | None:
     return lower
 
 
-def of_cluster(members: Iterable[Measurement]) -> Measurement | None:
+def cluster_load(members: Iterable[Measurement]) -> Measurement | None:
     """Combine the members' measurements into the cluster's, or return None if there are none.
 
     It has the slowest disk and the largest database.  Every voter applies all writes, so the write
@@ -167,14 +167,14 @@ class _Interval:
 class Series:
     """The load in each of the most recent intervals of a fixed length."""
 
-    every: int
-    most: int
+    interval_seconds: int
+    max_intervals: int
     _intervals: dict[int, _Interval] = field(factory=dict)
     """The intervals by their number, counted from 1970."""
 
     def add(self, at: float, new: Measurement) -> None:
         """Add a measurement taken at the Unix time `at`."""
-        number = int(at // self.every)
+        number = int(at // self.interval_seconds)
         if number in self._intervals:
             self._intervals[number].add(new)
         else:
@@ -183,25 +183,27 @@ class Series:
     def _put(self, number: int, interval: _Interval) -> None:
         self._intervals[number] = interval
         # Also delete future intervals, which exist if the clock was turned back.
-        for old in [other for other in self._intervals if abs(number - other) >= self.most]:
+        for old in [
+            other for other in self._intervals if abs(number - other) >= self.max_intervals
+        ]:
             del self._intervals[old]
 
-    def recall(self, since: float, stored: Mapping[str, Any]) -> None:
+    def load(self, since: float, stored: Mapping[str, Any]) -> None:
         """Load the output of `to_json`, which starts at the Unix time `since`.  Call this before
         `add`.  Raises KeyError, TypeError and ValueError."""
         columns = (stored["writes_per_second"], stored["commit_seconds"], stored["db_bytes"])
         for number, (writes, commit, db_bytes) in enumerate(zip(*columns, strict=True)):
             if db_bytes is not None:
                 interval = _Interval(1, float(writes), commit and float(commit), int(db_bytes))
-                self._put(int(since // self.every) + number, interval)
+                self._put(int(since // self.interval_seconds) + number, interval)
 
     def to_json(self) -> dict[str, Any]:
         """Return one list per value, oldest interval first, with null for missing measurements."""
         first, last = min(self._intervals, default=0), max(self._intervals, default=-1)
         intervals = [self._intervals.get(number) for number in range(first, last + 1)]
         return {
-            "every_seconds": self.every,
-            "since": iso(first * self.every),
+            "every_seconds": self.interval_seconds,
+            "since": iso(first * self.interval_seconds),
             "writes_per_second": [interval and round(interval.writes, 2) for interval in intervals],
             "commit_seconds": [
                 interval and interval.commit and round(interval.commit, 6) for interval in intervals
@@ -213,7 +215,7 @@ class Series:
 # The readings
 
 
-class Measuring:
+class LoadMonitor:
     """Measures the cluster's load on a thread, from `start` until `close`.
 
     That thread calls `load`, `measure` and `save`.  Any thread may call `to_json`.
@@ -236,7 +238,7 @@ class Measuring:
         self._closed = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start measuring when this scheduler becomes active.  Returns at once."""
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name="measuring", daemon=True)
@@ -255,14 +257,14 @@ class Measuring:
 
     def _run(self) -> None:
         try:
-            self.recall()
+            self.load()
             saved_at = time.monotonic()
-            while not self._closed.wait(EVERY):
+            while not self._closed.wait(READING_INTERVAL):
                 self.measure()
-                if time.monotonic() - saved_at >= KEEP_EVERY:
-                    self.keep()
+                if time.monotonic() - saved_at >= SAVE_INTERVAL:
+                    self.save()
                     saved_at = time.monotonic()
-            self.keep()
+            self.save()
         except Exception:
             log.exception("members are no longer measured because of an internal error")
 
@@ -278,43 +280,43 @@ class Measuring:
                 return
             task = member.tasks[-1].id
             try:
-                deadline = Deadline.of(_MEMBER_SECONDS)
-                response = ask(
+                deadline = Deadline.from_now(_MEMBER_SECONDS)
+                response = send_request(
                     member.client_url, "/metrics", deadline, tls_identity=self._tls_identity
                 )
-                reading = Reading.of(response.body.decode(errors="replace"), self._snapshot()[1])
+                reading = Reading.parse(response.body.decode(errors="replace"), self._snapshot()[1])
             except (GatewayError, BadUsage, ValueError):
                 continue  # the probes report why the member does not answer
             self._last_readings[task] = reading
-            if task in before and (load := between(before[task], reading)) is not None:
+            if task in before and (load := load_between(before[task], reading)) is not None:
                 loads.append(load)
-        if (measured := of_cluster(loads)) is not None:
+        if (measured := cluster_load(loads)) is not None:
             model, now = self._snapshot()
             with self._lock:
                 for series in self._levels:
                     series.add(model.unix_time(now), measured)
 
-    def recall(self) -> None:
+    def load(self) -> None:
         """Load the previous scheduler's measurements.  Without them, the graphs start now."""
         if self._store is None:
             return
         try:
             stored: Mapping[str, Any] = json.loads(
-                self._store.read(KEPT) or b'{"measurements": []}'
+                self._store.read(STORED_NAME) or b'{"measurements": []}'
             )
             with self._lock:
                 for series, level in zip(self._levels, stored["measurements"], strict=False):
-                    series.recall(datetime.fromisoformat(level["since"]).timestamp(), level)
+                    series.load(datetime.fromisoformat(level["since"]).timestamp(), level)
         except StoreUnavailable as error:
             log.warning("measurements cannot be read", extra={"reason": str(error)})
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             log.warning("the stored measurements are damaged", extra={"reason": repr(error)})
 
-    def keep(self) -> None:
+    def save(self) -> None:
         """Save all measurements for the next scheduler."""
         if self._store is None:
             return
         try:
-            self._store.write(KEPT, json.dumps(self.to_json()).encode())
+            self._store.write(STORED_NAME, json.dumps(self.to_json()).encode())
         except StoreUnavailable as error:
             log.warning("measurements cannot be saved", extra={"reason": str(error)})

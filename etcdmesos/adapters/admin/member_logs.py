@@ -9,7 +9,7 @@ from typing import Any
 from attrs import Factory, frozen
 from starlette.requests import Request
 
-from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, operator_name
+from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, authenticate
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import Missing, Sandboxes
 from etcdmesos.cluster.queries.members import external_members
@@ -20,7 +20,7 @@ FILES = {"executor": "stderr", "etcd": "etcd.log"}
 """The name of each process's log file in the sandbox."""
 
 
-PROBES = re.compile(
+NOISE_LINES = re.compile(
     r".*(?:lease_revoke:<id:0+ ?>.*lease not found"
     r'|cannot find a user for permission check","user-name":"").*\n'
 )
@@ -31,7 +31,7 @@ grpc-proxy sends 20 of those per second.
 """
 
 
-AT_ONCE = 8
+MAX_CONCURRENT_READS = 8
 """A read may take seconds, so this limit leaves threads for other requests."""
 
 
@@ -43,17 +43,17 @@ class MemberLogs:
     """Serves the logs of one cluster's members."""
 
     sandboxes: Sandboxes
-    guarded: bool
+    requires_token: bool
     """True if the scheduler authenticates to Mesos, which may then show it non-public files."""
-    _read_slots: threading.Semaphore = Factory(lambda: threading.Semaphore(AT_ONCE))
+    _read_slots: threading.Semaphore = Factory(lambda: threading.Semaphore(MAX_CONCURRENT_READS))
 
     def answer(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
         """Return the part of a log that the query's `member`, `of`, `before` and `offset` select.
 
         Raises Refused.
         """
-        if self.guarded:
-            operator_name(request, tokens, "logs are not shown")
+        if self.requires_token:
+            authenticate(request, tokens, "logs are not shown")
         query = request.query_params
         if not (member := query.get("member", "")):
             raise Refused(400, "'member' is missing: add it, as in ?member=etcd-1")
@@ -71,8 +71,8 @@ class MemberLogs:
 
     def text(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> str:
         """Return the last lines of both logs of the query's `member` as text.  Raises Refused."""
-        if self.guarded:
-            operator_name(request, tokens, "logs are not shown")
+        if self.requires_token:
+            authenticate(request, tokens, "logs are not shown")
         member = request.query_params.get("member", "")
         sections = []
         for process, file in FILES.items():
@@ -106,10 +106,12 @@ class MemberLogs:
         )
         if not self._read_slots.acquire(blocking=False):
             raise Refused(
-                503, f"{AT_ONCE} logs are already being read: try again", {"Retry-After": "1"}
+                503,
+                f"{MAX_CONCURRENT_READS} logs are already being read: try again",
+                {"Retry-After": "1"},
             )
         try:
-            noise = PROBES if process == "etcd" else None
+            noise = NOISE_LINES if process == "etcd" else None
             piece = self.sandboxes.read(task.agent_id, path, offset, noise)
         except Missing as error:
             raise Refused(404, str(error)) from None

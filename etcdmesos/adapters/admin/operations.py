@@ -69,19 +69,19 @@ class Operation:
     """An operation that an operator can request."""
 
     name: str
-    asks: type[OperatorAsked]
+    event_type: type[OperatorAsked]
     summary: str
-    about: Mapping[str, str] = {}
+    descriptions: Mapping[str, str] = {}
     """The description of each parameter, by the name of its field in `event_type`."""
     dry_run: DryRun | None = None
 
     def parameters(self) -> dict[str, Any]:
         """Return the JSON Schema of the operation's parameters."""
-        event_fields = told_fields(self.asks)
+        event_fields = parameter_fields(self.event_type)
         return {
             "type": "object",
             "properties": {
-                name: {**_SCHEMAS[str(field.type)], "description": self.about[name]}
+                name: {**_SCHEMAS[str(field.type)], "description": self.descriptions[name]}
                 | ({} if field.default is NOTHING else {"default": _json_default(field.default)})
                 for name, field in event_fields.items()
             },
@@ -90,7 +90,7 @@ class Operation:
         }
 
 
-def told_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
+def parameter_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
     """Return the fields of the event `kind` that the operator supplies, by name."""
     base_fields = fields(OperatorAsked)
     return {
@@ -105,22 +105,22 @@ def _json_default(default: object) -> object:
     return "" if default is None else default
 
 
-class NoMoment(BadUsage):
+class InvalidMoment(BadUsage):
     """The parameter `at` is invalid.
 
     Like an invalid `source`, this is a refusal, not bad syntax.
     """
 
 
-def moment_in(text: str) -> Moment | None:
+def parse_moment(text: str) -> Moment | None:
     """Parse the parameter `at`, or return None if it is empty.  Raises InvalidMoment.
 
     A caller does not know this host's time zone, so the default is UTC.
     """
     try:
-        return moments.moment(text, zone=UTC).moment if text else None
+        return moments.parse_moment(text, zone=UTC).moment if text else None
     except ValueError as error:
-        raise NoMoment(f"'at': {error}") from None
+        raise InvalidMoment(f"'at': {error}") from None
 
 
 _MOMENT = Moment | None
@@ -133,34 +133,34 @@ _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
 }
 
 OPERATIONS = (
-    Operation(name="backup", asks=BackupAsked, summary="Take a backup now"),
+    Operation(name="backup", event_type=BackupAsked, summary="Take a backup now"),
     Operation(
         name="pause",
-        asks=PauseAsked,
+        event_type=PauseAsked,
         summary="Stop changing the cluster once the operation in progress has finished",
-        about={
+        descriptions={
             "seconds": "the length of the pause, or 0 to pause until resumed",
             "reason": "a note that status shows",
         },
     ),
-    Operation(name="resume", asks=ResumeAsked, summary="End the pause"),
+    Operation(name="resume", event_type=ResumeAsked, summary="End the pause"),
     Operation(
         name="replace",
-        asks=ReplaceAsked,
+        event_type=ReplaceAsked,
         summary="Add a new member, then remove this one",
-        about={"member": "the member to replace", "undo": "cancel the replacement"},
+        descriptions={"member": "the member to replace", "undo": "cancel the replacement"},
     ),
     Operation(
         name="restart",
-        asks=RestartAsked,
+        event_type=RestartAsked,
         summary="Restart a member with its data and the current flags",
-        about={"member": "the member to restart"},
+        descriptions={"member": "the member to restart"},
     ),
     Operation(
         name="rollout",
-        asks=RolloutAsked,
+        event_type=RolloutAsked,
         summary="Update members that differ from the scheduler's flags, one by one",
-        about={
+        descriptions={
             "action": "start, pause, resume, stop, or undo",
             "without_backup": "continue even if backups fail",
         },
@@ -168,40 +168,40 @@ OPERATIONS = (
     ),
     Operation(
         name="resize",
-        asks=ResizeAsked,
+        event_type=ResizeAsked,
         summary="Add or remove members, one by one",
-        about={"size": "the desired number of members, 1 to 7"},
+        descriptions={"size": "the desired number of members, 1 to 7"},
     ),
     Operation(
         name="move-leader",
-        asks=MoveLeaderAsked,
+        event_type=MoveLeaderAsked,
         summary="Make another member the leader of etcd",
-        about={"member": "the new leader; by default the member with the newest data"},
+        descriptions={"member": "the new leader; by default the member with the newest data"},
     ),
     Operation(
         name="move-in",
-        asks=MoveInAsked,
+        event_type=MoveInAsked,
         summary="Finish an adoption, or cancel a move-out",
     ),
     Operation(
         name="move-out",
-        asks=MoveOutAsked,
+        event_type=MoveOutAsked,
         summary="Move the cluster off Mesos, to external members",
-        about={"member": "the next external member that you will start, as NAME=PEER_URL"},
+        descriptions={"member": "the next external member that you will start, as NAME=PEER_URL"},
         dry_run=lambda model, now, params: dry_run_of_move_out(model, params["member"], now),
     ),
     Operation(
         name="reseed",
-        asks=ReseedAsked,
+        event_type=ReseedAsked,
         summary="Start a new cluster from a survivor, after a permanent loss of quorum",
-        about={"member": "the survivor; by default the one with the newest data"},
+        descriptions={"member": "the survivor; by default the one with the newest data"},
         dry_run=lambda model, now, params: reseed_dry_run(model, now, params["member"]),
     ),
     Operation(
         name="restore",
-        asks=RestoreAsked,
+        event_type=RestoreAsked,
         summary="Restore a backup, after all members have died, or over a running cluster",
-        about={
+        descriptions={
             "source": "latest, a backup's name or address, or file:///path on the scheduler's host",
             "older": "use the previous backup if the newest is damaged",
             "over_living": "restore over a running cluster, after taking an undo backup",
@@ -213,29 +213,29 @@ OPERATIONS = (
             params["source"],
             over_living=params["over_living"],
             now=now,
-            at=moment_in(params["at"]),
+            at=parse_moment(params["at"]),
             without_leased=params["without_leased"],
         ),
     ),
     Operation(
         name="cancel-restore",
-        asks=CancelRestoreAsked,
+        event_type=CancelRestoreAsked,
         summary="Cancel the restore of a lost cluster, so that its members can restart",
     ),
     Operation(
         name="acknowledge",
-        asks=AcknowledgeAsked,
+        event_type=AcknowledgeAsked,
         summary="Accept what a finding reports, and clear it",
-        about={
+        descriptions={
             "finding": "data_loss: a reseed or restore may have lost writes; protection: use this "
             "scheduler's weaker settings from now on"
         },
     ),
     Operation(
         name="restore-keys",
-        asks=RestoreKeysAsked,
+        event_type=RestoreKeysAsked,
         summary="Take a backup for restore -prefix, and add it to the history; changes no keys",
-        about={
+        descriptions={
             "prefix": "the prefix of the keys",
             "exact": "whether the prefix is the only key",
             "source": "the backup that they come from",
@@ -247,46 +247,46 @@ OPERATIONS = (
     ),
     Operation(
         name="close",
-        asks=CloseAsked,
+        event_type=CloseAsked,
         summary="Stop all writes, store the rest of the change log, and mark it as closed",
         dry_run=lambda model, now, _params: dry_run_of_close(model, now),
     ),
     Operation(
         name="reopen",
-        asks=ReopenAsked,
+        event_type=ReopenAsked,
         summary="Remove the closed mark, and allow writes again",
-        about={"force": "allow writes even if the mark cannot be removed"},
+        descriptions={"force": "allow writes even if the mark cannot be removed"},
         dry_run=lambda model, _now, params: dry_run_of_reopen(model, force=params["force"]),
     ),
     Operation(
         name="uninstall",
-        asks=UninstallAsked,
+        event_type=UninstallAsked,
         summary="Stop all members and remove the framework",
-        about={"cluster": "its name, as a safeguard"},
+        descriptions={"cluster": "its name, as a safeguard"},
     ),
     Operation(
         name="forget",
-        asks=ForgetAsked,
+        event_type=ForgetAsked,
         summary="Archive the record of a cluster whose framework Mesos has removed",
-        about={"cluster": "its name, as a safeguard"},
+        descriptions={"cluster": "its name, as a safeguard"},
     ),
     Operation(
         name="declare-dead",
-        asks=DeclareDeadAsked,
+        event_type=DeclareDeadAsked,
         summary="Declare members dead when Mesos cannot confirm it",
-        about={"members": "their names"},
+        descriptions={"members": "their names"},
         dry_run=lambda model, now, params: dry_run_of_declare_dead(model, now, params["members"]),
     ),
     Operation(
         name="release",
-        asks=ReleaseAsked,
+        event_type=ReleaseAsked,
         summary="Delete the retained data of former members",
-        about={"members": "their names"},
+        descriptions={"members": "their names"},
         dry_run=lambda model, now, params: dry_run_of_release(model, now, params["members"]),
     ),
     Operation(
         name="defrag",
-        asks=DefragAsked,
+        event_type=DefragAsked,
         summary="Free space in etcd: compact all history, then defragment the members one by one",
         dry_run=lambda model, now, _params: defrag_dry_run(model, now),
     ),
@@ -324,7 +324,7 @@ class Operator:
         number = next(self._numbers)
         try:
             event = _build_event(kind, number, by, params)
-        except NoMoment as error:
+        except InvalidMoment as error:
             return AnswerOperator(number=number, accepted=False, text=str(error))
         answer: Future[AnswerOperator] = Future()
         with self._lock:
@@ -367,7 +367,7 @@ def _build_event(
     kind: type[OperatorAsked], number: int, by: str, params: Mapping[str, Any]
 ) -> OperatorAsked:
     """Validate a request's JSON parameters, and return its event.  Raises BadUsage."""
-    event_fields = told_fields(kind)
+    event_fields = parameter_fields(kind)
     if unknown := params.keys() - event_fields.keys():
         known = ", ".join(event_fields) or "nothing"
         raise BadUsage(f"{min(unknown)!r} is unknown; the fields are: {known}")
@@ -378,7 +378,7 @@ def _build_event(
             raise BadUsage(f"{name!r} must be {_TYPE_NAMES[str(field.type)]}")
     values = {name: tuple(v) if type(v) is list else v for name, v in params.items()}
     values |= {
-        name: moment_in(params[name]) for name in params if event_fields[name].type == _MOMENT
+        name: parse_moment(params[name]) for name in params if event_fields[name].type == _MOMENT
     }
     return kind(number=number, by=by, **values)
 

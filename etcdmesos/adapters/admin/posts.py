@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from etcdmesos.adapters.admin.operations import ANSWER_SECONDS, OPERATIONS, Operator
-from etcdmesos.adapters.backups.repository import named
+from etcdmesos.adapters.backups.repository import file_url_path
 from etcdmesos.adapters.http.server import Text
 from etcdmesos.backups.source import LATEST, redact_source
 from etcdmesos.cluster.restore.permission import parse_backup_source
@@ -34,12 +34,12 @@ log = get_logger("etcdmesos.admin")
 Snapshot = Callable[[], tuple[Model, float]]
 """Returns the latest model, and the current time on the model's clock."""
 
-ASKED: Mapping[str, type[OperatorAsked]] = {
-    f"/{operation.name}": operation.asks for operation in OPERATIONS
+EVENT_TYPE_BY_PATH: Mapping[str, type[OperatorAsked]] = {
+    f"/{operation.name}": operation.event_type for operation in OPERATIONS
 }
 """The event for a POST to each path.  The body is a JSON object with the event's parameters."""
 
-BODY_BYTES = 64 * 1024
+MAX_BODY_BYTES = 64 * 1024
 
 
 Tokens = Mapping[str, str]
@@ -59,19 +59,22 @@ def posts(snapshot: Snapshot, operator: Operator, tokens: Tokens) -> list[Route]
 
     def operation_handler(kind: type[OperatorAsked]) -> Callable[[Request], Awaitable[Response]]:
         async def post_operation(request: Request) -> Response:
-            answer = await answered(request, kind, snapshot, operator, tokens)
+            answer = await submit_request(request, kind, snapshot, operator, tokens)
             return Text(answer.text + "\n", 202 if answer.accepted else 409)
 
         return post_operation
 
     write_methods = ["POST", "PUT", "PATCH", "DELETE"]
     return [
-        *(Route(path, operation_handler(kind), methods=["POST"]) for path, kind in ASKED.items()),
+        *(
+            Route(path, operation_handler(kind), methods=["POST"])
+            for path, kind in EVENT_TYPE_BY_PATH.items()
+        ),
         Route("/{path:path}", reject_write, methods=write_methods),
     ]
 
 
-async def answered(
+async def submit_request(
     request: Request,
     kind: type[OperatorAsked],
     snapshot: Snapshot,
@@ -83,7 +86,7 @@ async def answered(
     Raises Refused if the request does not reach the controller, or the answer times out.
     """
     _refuse_if_standing_by(snapshot)
-    name = operator_name(request, tokens)
+    name = authenticate(request, tokens)
     params = await _read_json_body(request)
     if kind is RestoreAsked and (
         message := await run_in_threadpool(_missing_file_error, params, snapshot()[0])
@@ -124,7 +127,7 @@ def _missing_file_error(params: Mapping[str, Any], model: Model) -> str:
         path = parse_backup_source(model, str(params.get("source"))).path
     except BadUsage:
         return ""  # the controller reports this error
-    file = named(path)
+    file = file_url_path(path)
     if not path or file.exists() or (file.name == LATEST and file.parent.is_dir()):
         return ""
     return f"{path} does not exist on this scheduler's host, {socket.gethostname()}"
@@ -139,7 +142,7 @@ class Refused(EtcdMesosError):
         self.headers = headers
 
 
-def refusal(_: Request, error: Exception) -> Response:
+def refusal_response(_: Request, error: Exception) -> Response:
     assert isinstance(error, Refused)
     return Text(f"{error}\n", status_code=error.status, headers=error.headers)
 
@@ -151,7 +154,7 @@ def _refuse_if_standing_by(snapshot: Snapshot) -> None:
         raise Refused(409, describe_standby(model))
 
 
-def operator_name(
+def authenticate(
     request: Request, tokens: Tokens, refused: str = "nothing can be changed over HTTP"
 ) -> str:
     """Return the name of the operator whose bearer token the request carries, or raise Refused.
@@ -192,8 +195,8 @@ async def _read_json_body(request: Request) -> Mapping[str, Any]:
     try:
         async for chunk in request.stream():
             body += chunk
-            if len(body) > BODY_BYTES:
-                raise Refused(413, f"the body is longer than {BODY_BYTES} bytes")
+            if len(body) > MAX_BODY_BYTES:
+                raise Refused(413, f"the body is longer than {MAX_BODY_BYTES} bytes")
     except ClientDisconnect:
         raise Refused(400, "the connection was closed before the body arrived") from None
     try:

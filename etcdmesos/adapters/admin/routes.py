@@ -24,8 +24,8 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.metrics import Metrics
-from etcdmesos.adapters.admin.operations import Operator, moment_in
-from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal
+from etcdmesos.adapters.admin.operations import Operator, parse_moment
+from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal_response
 from etcdmesos.adapters.admin.recent_proxies import RecentProxies
 from etcdmesos.adapters.admin.v1 import v1_app
 from etcdmesos.adapters.certificates.identity import IdentityProvider
@@ -100,7 +100,7 @@ def page_response(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]])
     return Page(page(stats, events), headers=HEADERS)
 
 
-def beside(request: Request) -> Response:
+def dashboard_file(request: Request) -> Response:
     """Serve GET /dashboard/NAME: a script, a style sheet, or the chart of phases."""
     name = request.path_params["name"]
     if name == "chart.json":
@@ -154,16 +154,16 @@ COLUMNS = {
 # address.  The Content-Security-Policy keeps the browser from asking another address itself.  Only
 # paths that need no token are relayed, and no part of the browser's request is forwarded.
 
-LEADERS_PATHS = ("status", "events", "measurements", "incidents", "backups")
+RELAYED_PATHS = ("status", "events", "measurements", "incidents", "backups")
 """The paths in /v1 that are relayed."""
-LEADER_SECONDS = 4.0
+RELAY_TIMEOUT_SECONDS = 4.0
 """The timeout of one request."""
-LEADER_FRESH = 1.0
+RELAY_CACHE_SECONDS = 1.0
 """Seconds for which an answer or a failure is cached."""
-LONGEST_ANSWER = 16 * 1024 * 1024
+MAX_RELAYED_BYTES = 16 * 1024 * 1024
 
 
-class Leader:
+class LeaderRelay:
     """A standby's relay to the active scheduler.  It sends one request at a time."""
 
     def __init__(self, snapshot: Snapshot, tls_identity: IdentityProvider | None = None) -> None:
@@ -178,14 +178,14 @@ class Leader:
         path = http_request.path_params["path"]
         model, _now = self._snapshot()
         leader = leader_admin_address(model.leadership.holder)
-        if path not in LEADERS_PATHS or model.leadership.held or not leader:
+        if path not in RELAYED_PATHS or model.leadership.held or not leader:
             return Text("no other scheduler is known to be active\n", status_code=404)
-        if not self._lock.acquire(timeout=LEADER_SECONDS):
+        if not self._lock.acquire(timeout=RELAY_TIMEOUT_SECONDS):
             return Text("too many requests for the active scheduler\n", status_code=503)
         try:
             url = f"{'https' if self._tls_identity else 'http'}://{leader}/v1/{path}"
-            at, status, body = self._cache.get(url, (-LEADER_FRESH, 0, b""))
-            if time.monotonic() - at >= LEADER_FRESH:
+            at, status, body = self._cache.get(url, (-RELAY_CACHE_SECONDS, 0, b""))
+            if time.monotonic() - at >= RELAY_CACHE_SECONDS:
                 status, body = _fetch(url, self._tls_identity)
                 self._cache = {**self._cached_for(leader), url: (time.monotonic(), status, body)}
         finally:
@@ -201,17 +201,17 @@ def _fetch(url: str, tls_identity: IdentityProvider | None) -> tuple[int, bytes]
     """Return 200 and the body of `url`, or 502 and an error message."""
     try:
         with request(
-            "GET", url, limits=Limits(total=LEADER_SECONDS), tls_identity=tls_identity
+            "GET", url, limits=Limits(total=RELAY_TIMEOUT_SECONDS), tls_identity=tls_identity
         ) as response:
             if response.status == 200:
-                return 200, response.body(LONGEST_ANSWER)
+                return 200, response.body(MAX_RELAYED_BYTES)
             return 502, f"the active scheduler answered with {response.status}\n".encode()
     except RequestFailed as error:
         return 502, f"the active scheduler does not answer: {error}\n".encode()
 
 
 ID_DIGITS = 19
-STUCK = 60.0
+STUCK_SECONDS = 60.0
 """No event takes this many seconds.  The longest wait, for ZooKeeper, times out much sooner."""
 
 
@@ -257,7 +257,7 @@ def admin_app(
         return Text(line + "\n", status_code=200 if healthy else 500)
 
     async def livez(_: Request) -> Response:  # async: it must not wait for a free worker thread
-        if (seconds := busy_seconds()) < STUCK:
+        if (seconds := busy_seconds()) < STUCK_SECONDS:
             return Text("the scheduler is alive\n")
         stuck = f"the scheduler has been stuck for {seconds:.0f} s"
         return Text(f"{stuck}: restart it; the members keep serving\n", status_code=503)
@@ -287,8 +287,8 @@ def admin_app(
     return Starlette(
         routes=[
             Route("/", dashboard),
-            Route("/dashboard/{name}", beside),
-            Route("/dashboard/leader/{path}", Leader(snapshot, tls_identity).answer),
+            Route("/dashboard/{name}", dashboard_file),
+            Route("/dashboard/leader/{path}", LeaderRelay(snapshot, tls_identity).answer),
             Route("/stats", stats),
             Route("/members", members),
             Route("/healthz", healthz),
@@ -301,7 +301,7 @@ def admin_app(
             *_dry_runs(snapshot),
             *posts(snapshot, operator, tokens),
         ],
-        exception_handlers={Refused: refusal},
+        exception_handlers={Refused: refusal_response},
     )
 
 
@@ -315,7 +315,7 @@ def _dry_runs(snapshot: Snapshot) -> list[Route]:
         model, now = snapshot()
         source = request.query_params.get("source", LATEST)
         try:
-            at = moment_in(request.query_params.get("at", ""))
+            at = parse_moment(request.query_params.get("at", ""))
         except BadUsage as error:
             raise Refused(400, str(error)) from None
         return Json(restore_dry_run(model, source, now=now, at=at))

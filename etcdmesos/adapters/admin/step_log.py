@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-from etcdmesos.adapters.admin.event_log import SAID_AGAIN, EventLog
+from etcdmesos.adapters.admin.event_log import LOG_AGAIN_SECONDS, EventLog
 from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.requests.history import request_entries, result_entry
 from etcdmesos.cluster.state.model import Model
@@ -20,17 +20,17 @@ from etcdmesos.statemachine.step import Event, Step
 scheduler_log = get_logger("etcdmesos.scheduler")
 
 
-LASTING = 2.0
+MINOR_REASON_SECONDS = 2.0
 """A minor reason is logged only if it lasts this long, because starting members cause many."""
 
 
-DEAR = 0.01
+SLOW_REASONS_SECONDS = 0.01
 """If computing the reasons takes longer, as with thousands of agents, some steps skip it."""
 
 
 def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], None]:
     """Return a callback for the runtime, which writes each step to the log and to `events`."""
-    limiter = Waits()
+    limiter = WaitLogLimiter()
     skip_until = 0.0
 
     def log_wait_reasons(before: Model, after: Model, now: float) -> None:
@@ -40,16 +40,16 @@ def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], 
         wait_reasons = reasons(after, now)
         took = time.monotonic() - now
         # Spend at most a twentieth of the time on slow computations.
-        skip_until = now + 20 * took if took > DEAR else 0.0
+        skip_until = now + 20 * took if took > SLOW_REASONS_SECONDS else 0.0
         # The line about a change of phase includes the reasons.
-        if limiter.worth_a_line(wait_reasons, now) and after.phase == before.phase:
+        if limiter.should_log(wait_reasons, now) and after.phase == before.phase:
             _log_event(
                 logging.INFO, "waiting", join_reasons(wait_reasons), str(wait_reasons[0].code)
             )
 
     def log_step(event: Event, before: Model, step: Step[Model, Record]) -> None:
         now = time.monotonic()
-        for entry in happenings(events, event, before, step, now):
+        for entry in entries_of_step(events, event, before, step, now):
             if events.add(entry, now):
                 level = logging.WARNING if entry.warning else logging.INFO
                 _log_event(level, entry.kind.value, entry.text, entry.reason)
@@ -60,14 +60,14 @@ def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], 
     return log_step
 
 
-def happenings(
+def entries_of_step(
     events: EventLog, event: Event, before: Model, step: Step[Model, Record], now: float
 ) -> Iterator[HistoryEntry]:
     """Yield a step's history entries: new requests, other events, and results of requests."""
     yield from request_entries(event, step)
     yield from history_of(event, before, step, now)
     # The caller has added the request to `events` by now, so it can end in the same step.
-    for order in events.orders():
+    for order in events.unfinished_orders():
         if (end := result_entry(order, before, step.model, now)) is not None:
             yield end
 
@@ -76,22 +76,29 @@ def _log_event(level: int, event: str, text: str, code: str) -> None:
     scheduler_log.log(level, event, extra={"said": text, **({"code": code} if code else {})})
 
 
-class Waits:
+class WaitLogLimiter:
     """Remembers which reasons for waiting were logged lately."""
 
     def __init__(self) -> None:
         self._since: dict[Code, float] = {}
         self._logged_at: dict[Code, float] = {}
 
-    def worth_a_line(self, wait_reasons: Sequence[Reason], now: float) -> bool:
+    def should_log(self, wait_reasons: Sequence[Reason], now: float) -> bool:
         """Return whether a reason for waiting is due to be logged.  If so, mark all as logged.
 
         The first reason is the main one.  The others count only after MINOR_REASON_SECONDS.
         """
         self._since = {reason.code: self._since.get(reason.code, now) for reason in wait_reasons}
         main = wait_reasons[0].code
-        relevant = [code for code, at in self._since.items() if code is main or now - at >= LASTING]
-        due = any(now - self._logged_at.get(code, -SAID_AGAIN) >= SAID_AGAIN for code in relevant)
+        relevant = [
+            code
+            for code, at in self._since.items()
+            if code is main or now - at >= MINOR_REASON_SECONDS
+        ]
+        due = any(
+            now - self._logged_at.get(code, -LOG_AGAIN_SECONDS) >= LOG_AGAIN_SECONDS
+            for code in relevant
+        )
         if due:
             self._logged_at.update(dict.fromkeys(self._since, now))
         return due

@@ -24,16 +24,16 @@ from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.openapi import document
-from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation, Operator
-from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, operator_name
-from etcdmesos.adapters.admin.watch import MOST_FOLLOWERS, Watch
+from etcdmesos.adapters.admin.operations import OPERATIONS, InvalidMoment, Operation, Operator
+from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, authenticate, submit_request
+from etcdmesos.adapters.admin.watch import MAX_STREAMS, Watch
 from etcdmesos.adapters.http.server import Json
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.errors import BadUsage
 
-FOLLOWED = ("status", "event")
+WATCH_FILTERS = ("status", "event")
 LOG_SECONDS = 1.0
 """How long the response to an accepted request waits for the request to appear in the history."""
 
@@ -66,11 +66,11 @@ def v1_app(
 
     def get_events(request: Request) -> Response:
         entries, _ = _requested_events(request, events)
-        return Json({"events": [entry.shown() for entry in entries]})
+        return Json({"events": [entry.to_v1_json() for entry in entries]})
 
     def get_incidents(_: Request) -> Response:
         model, now = snapshot()
-        all_events = [entry.shown() for entry in events.since(None)[0]]
+        all_events = [entry.to_v1_json() for entry in events.since(None)[0]]
         summaries = incidents(all_events, model.record, model.settings.wall_clock + now)
         return Json({"incidents": summaries})
 
@@ -80,7 +80,7 @@ def v1_app(
         return Json(logs.answer(request, snapshot, tokens))
 
     def get_leftover_snapshot(request: Request) -> Response:
-        operator_name(request, tokens, "the data of former members is not shown")
+        authenticate(request, tokens, "the data of former members is not shown")
         if logs is None:
             raise Refused(404, "this scheduler does not serve sandboxes")
         return snapshot_response(
@@ -88,7 +88,7 @@ def v1_app(
         )
 
     def get_leased_keys(request: Request) -> Response:
-        operator_name(request, tokens, "keys are not shown")
+        authenticate(request, tokens, "keys are not shown")
         restore = _query_parameters(
             request, next(entry for entry in OPERATIONS if entry.name == "restore")
         )
@@ -97,29 +97,29 @@ def v1_app(
         return Json(leased.answer(*snapshot(), restore))
 
     def get_whoami(request: Request) -> Response:
-        return Json({"name": operator_name(request, tokens)})
+        return Json({"name": authenticate(request, tokens)})
 
     def get_record(request: Request) -> Response:
-        operator_name(request, tokens, "the record is not shown")
+        authenticate(request, tokens, "the record is not shown")
         return Json(v1.record(*snapshot()))
 
     watch = Watch(lambda: v1.status(*snapshot(), proxies()), events)
 
     async def get_watch(request: Request) -> Response:
         missed, only = _requested_events(request, events), request.query_params.get("only")
-        if only not in (None, *FOLLOWED):
-            raise HTTPException(400, f"only={only[:40]!r}: must be {' or '.join(FOLLOWED)}")
+        if only not in (None, *WATCH_FILTERS):
+            raise HTTPException(400, f"only={only[:40]!r}: must be {' or '.join(WATCH_FILTERS)}")
         if request.method == "HEAD":
             return Response(media_type="text/event-stream")
         if watch.full:
             raise HTTPException(
-                503, f"{MOST_FOLLOWERS} clients are already watching", {"Retry-After": "10"}
+                503, f"{MAX_STREAMS} clients are already watching", {"Retry-After": "10"}
             )
         return watch.stream(missed, status=only != "event", events=only != "status")
 
     def operation_handler(operation: Operation) -> Callable[[Request], Awaitable[Response]]:
         async def post_operation(request: Request) -> Response:
-            answer = await answered(request, operation.asks, snapshot, operator, tokens)
+            answer = await submit_request(request, operation.event_type, snapshot, operator, tokens)
             if not answer.accepted:
                 raise HTTPException(409, answer.text)
             return await run_in_threadpool(_accepted_response, answer, events)
@@ -131,7 +131,7 @@ def v1_app(
             assert operation.dry_run is not None
             try:
                 return Json(operation.dry_run(*snapshot(), _query_parameters(request, operation)))
-            except NoMoment as error:
+            except InvalidMoment as error:
                 return Json({"refused": str(error), "lines": [f"nothing would be done: {error}"]})
             except BadUsage as error:
                 raise HTTPException(400, str(error)) from None

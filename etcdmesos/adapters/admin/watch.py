@@ -17,7 +17,7 @@ from starlette.types import Receive, Scope, Send
 from etcdmesos.adapters.admin.event_log import Entry, EventLog
 from etcdmesos.adapters.http.server import json_line
 
-MOST_FOLLOWERS = 32
+MAX_STREAMS = 32
 
 
 TICK = 0.5
@@ -28,7 +28,7 @@ HEARTBEAT = 5.0
 """A stream that has been silent for this many seconds sends a comment."""
 
 
-RETRY = 1000
+RECONNECT_MILLISECONDS = 1000
 """The time after which a browser reconnects to an interrupted stream."""
 
 
@@ -46,7 +46,7 @@ class Watch:
     @property
     def full(self) -> bool:
         """Return whether the limit of open streams is reached."""
-        return self._open_streams >= MOST_FOLLOWERS
+        return self._open_streams >= MAX_STREAMS
 
     def stream(
         self, missed: tuple[list[Entry], int], *, status: bool, events: bool
@@ -60,7 +60,7 @@ class Watch:
     async def _messages(
         self, entries: list[Entry], position: int, *, status: bool, events: bool
     ) -> AsyncIterator[str]:
-        yield f"retry: {RETRY}\n\n"
+        yield f"retry: {RECONNECT_MILLISECONDS}\n\n"
         sent_status = ""
         silent_seconds = 0.0
         sent_position = 0
@@ -73,9 +73,9 @@ class Watch:
                 chunk += f"event: status\ndata: {text}\n\n"
             for entry in entries if events else ():
                 # A repeat has no id, so that a client that reconnects does not go back to it.
-                new = entry.place > sent_position
-                chunk += f"id: {entry.shown_id}\nevent: event\n" if new else "event: repeat\n"
-                chunk += f"data: {json_line(entry.shown())}\n\n"
+                new = entry.position > sent_position
+                chunk += f"id: {entry.global_id}\nevent: event\n" if new else "event: repeat\n"
+                chunk += f"data: {json_line(entry.to_v1_json())}\n\n"
             silent_seconds = 0.0 if chunk else silent_seconds + TICK
             if silent_seconds >= HEARTBEAT:
                 chunk = ": nothing new\n\n"
@@ -84,7 +84,7 @@ class Watch:
                 yield chunk
             await asyncio.sleep(TICK)
             sent_position = position
-            entries, position = self._events.news(position)
+            entries, position = self._events.changes_since(position)
 
     async def _current_status(self) -> str:
         """Return the status as JSON.  It is cached for one TICK, and shared by all streams."""

@@ -100,7 +100,7 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
             return UploadPrepared(name=name, taken_at=taken_at(name), way=upload_target)
         case VerifyBackup(manifest=manifest):
             target.finish(manifest.name + SNAPSHOT_SUFFIX, command.way, command.tags)
-            repository.count(manifest, seconds=command.seconds)
+            repository.verify_and_commit(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
             repository.save_drill(drill)
@@ -112,8 +112,8 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
             repository.log.write_hash(command.backup, command.agreed)
             return CommandDone(command=command)
         case MarkSuspectLog():
-            for backup in repository.log.with_later(command.backups):
-                repository.log.mark(backup, command.suspect)
+            for backup in repository.log.with_later_folders(command.backups):
+                repository.log.mark_suspect(backup, command.suspect)
             return CommandDone(command=command)
         case AbandonBackup(name=name):
             # The verification may have succeeded after the scheduler stopped waiting for it.  A

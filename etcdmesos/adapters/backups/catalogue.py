@@ -16,7 +16,7 @@ from typing import NamedTuple
 from attrs import define, field
 
 from etcdmesos.adapters.backups.target import (
-    SHORT,
+    SHORT_LIMITS,
     NotThere,
     Target,
     TargetFailed,
@@ -42,10 +42,10 @@ from etcdmesos.loggers import get_logger
 
 log = get_logger(__name__)
 
-STAMP = "%Y%m%dT%H%M%SZ"
-NEWEST = 2
+TIMESTAMP_FORMAT = "%Y%m%dT%H%M%SZ"
+UNCACHED_MANIFESTS = 2
 """The number of each framework's newest manifests that are never taken from a cache."""
-FEW = 4
+MAX_UNINDEXED_FILES = 4
 """The index is rewritten when it lacks more files than this."""
 _MAX_MANIFEST_BYTES = 64 * 1024
 
@@ -139,7 +139,9 @@ class CatalogueReader:
             if name not in newest and (isinstance(decoded, Manifest) or decoded.flawless)
         }
         indexed = cache.indexed if index.INDEX in self.listed else frozenset()
-        if len(files.keys() - indexed) > FEW or not indexed.isdisjoint(cache.unreadable):
+        if len(files.keys() - indexed) > MAX_UNINDEXED_FILES or not indexed.isdisjoint(
+            cache.unreadable
+        ):
             try:
                 self._target.write(index.INDEX, index.encode(files))
                 cache.indexed = frozenset(files)
@@ -173,7 +175,7 @@ class CatalogueReader:
     def _files_to_retry(self, only: Recheck | None) -> set[str]:
         """Return the unreadable files to try again: all of them, or the latest in a recheck."""
         files = sorted(self._cache.unreadable)
-        return set(files if only is None else files[-NEWEST:])
+        return set(files if only is None else files[-UNCACHED_MANIFESTS:])
 
     def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
         """Return the error for each listed snapshot that is known or found to be unavailable."""
@@ -254,7 +256,7 @@ class CatalogueReader:
     def _read_up_to(self, file: str, limit: int) -> bytes:
         """Return the content of `file`, but stop reading once it exceeds `limit` bytes."""
         content = bytearray()
-        with self._target.read(file, seconds=SHORT.total) as blocks:
+        with self._target.read(file, seconds=SHORT_LIMITS.total) as blocks:
             for block in blocks:
                 content += block
                 if len(content) > limit:
@@ -278,7 +280,7 @@ def _newest_per_framework(in_order: Sequence[str]) -> list[str]:
     newest = []
     for name in in_order:
         seen[origin := origin_in(name)] += 1
-        if seen[origin] <= NEWEST:
+        if seen[origin] <= UNCACHED_MANIFESTS:
             newest.append(name)
     return newest
 
@@ -286,5 +288,5 @@ def _newest_per_framework(in_order: Sequence[str]) -> list[str]:
 def taken_at(name: str) -> float:
     """Return the Unix time in a backup's name, or 0 if it has none."""
     with contextlib.suppress(ValueError):
-        return float(calendar.timegm(time.strptime(name.partition("-")[0], STAMP)))
+        return float(calendar.timegm(time.strptime(name.partition("-")[0], TIMESTAMP_FORMAT)))
     return 0.0

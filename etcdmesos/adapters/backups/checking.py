@@ -15,7 +15,7 @@ from attrs import evolve
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader, Recheck
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
-from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, Withheld
+from etcdmesos.adapters.backups.target import SHORT_LIMITS, NotThere, Target, Withheld
 from etcdmesos.backups.changes import BadSegment, Extent, Segment
 from etcdmesos.backups.history import merge_extents
 from etcdmesos.backups.log import segment_path
@@ -31,7 +31,7 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-OPENED = 16
+SEGMENTS_OPENED_PER_CHECK = 16
 """The number of segments to open in each folder, if its listing may name deleted files."""
 
 
@@ -99,7 +99,9 @@ class Checker:
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
         for folder in folders if self._lists_deleted else ():
-            for extent in round_robin(listings.listed(folder), self._round, OPENED):
+            for extent in round_robin(
+                listings.listed(folder), self._round, SEGMENTS_OPENED_PER_CHECK
+            ):
                 self._read_segment_start(folder, extent)
         fault = self._find_fault(command, catalogue, listings)
         self._round += 1
@@ -176,7 +178,7 @@ class Checker:
         """
         log_folder = self._target.below(folder + LOG_SUFFIX)
         try:
-            with log_folder.read(extent.file, seconds=SHORT.total) as blocks:
+            with log_folder.read(extent.file, seconds=SHORT_LIMITS.total) as blocks:
                 return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
         except (NotThere, Withheld):
             self._unusable.add(segment_path(folder, extent))

@@ -16,7 +16,7 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository, Damaged
-from etcdmesos.adapters.backups.scratch_etcd import Scratch, private_folder, scratch_etcd
+from etcdmesos.adapters.backups.scratch_etcd import ScratchEtcd, private_folder, scratch_etcd
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.etcd.hashing import Hasher
 from etcdmesos.adapters.etcd.http import GatewayError
@@ -183,7 +183,7 @@ def try_snapshot(
 @contextlib.contextmanager
 def _restored_etcd(
     fetch: Callable[[Path], None], size: int, tools: Tools, cancelled: threading.Event
-) -> Iterator[tuple[Scratch, float]]:
+) -> Iterator[tuple[ScratchEtcd, float]]:
     """Yield a scratch etcd on the snapshot that `fetch` writes, and the seconds `fetch` took."""
     if tools.restorer is None:
         raise NotTried("there is no etcdutl (before 3.5: etcdctl) next to etcd or on PATH")
@@ -207,7 +207,7 @@ def _verify_hash(hasher: Hasher, expected: DataHash | None) -> bool:
     try:
         if expected.compact_revision:  # the change log has no compactions
             hasher.compact(expected.compact_revision)
-        actual = hasher.hash_like(expected)
+        actual = hasher.hash_at_revision_of(expected)
     except GatewayError as error:
         if is_compacted(str(error)):
             return False

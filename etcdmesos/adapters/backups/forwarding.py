@@ -63,7 +63,7 @@ class ForwardingBackupPort(BackupPort):
             case AbandonBackup(name=name) if name in self._uploads:
                 upload = self._uploads.pop(name)
                 upload.stop()
-                super()._carry_out(evolve(command, way=upload.way))
+                super()._carry_out(evolve(command, way=upload.upload_target))
                 return CommandDone(command=command)
             case _:
                 return super()._carry_out(command)
@@ -90,12 +90,12 @@ class ForwardingBackupPort(BackupPort):
         upload = self._uploads[manifest.name]
         stored = upload.result()
         received = stored.snapshot
-        if not received.sound or received.sha256 != manifest.sha256:
+        if not received.is_intact or received.sha256 != manifest.sha256:
             raise TargetFailed(f"{manifest.name} was damaged on its way to the scheduler")
         if stored.encryption is not None:
             manifest = encrypted(manifest, stored.encryption)
         verified = super()._carry_out(
-            evolve(command, manifest=manifest, way=upload.way, tags=stored.tags)
+            evolve(command, manifest=manifest, way=upload.upload_target, tags=stored.tags)
         )
         del self._uploads[manifest.name]
         return verified
@@ -112,8 +112,10 @@ class _Stored:
 class _Upload:
     """Forwards one snapshot to the target, and encrypts it if there are recipients."""
 
-    def __init__(self, way: UploadTarget, recipients: tuple[str, ...], seconds: float) -> None:
-        self.way = way
+    def __init__(
+        self, upload_target: UploadTarget, recipients: tuple[str, ...], seconds: float
+    ) -> None:
+        self.upload_target = upload_target
         self._recipients = recipients
         self._deadline = time.monotonic() + seconds
         self._stopped = threading.Event()
@@ -124,7 +126,7 @@ class _Upload:
         try:
             self._outcome.set_result(self._store(blocks, size))
         except EtcdMesosError as error:
-            server = server_of(self.way.parts[0]) or "the target"
+            server = server_of(self.upload_target.parts[0]) or "the target"
             self._outcome.set_exception(TargetFailed(f"storing the backup at {server}: {error}"))
         except Exception as error:
             self._outcome.set_exception(error)
@@ -142,14 +144,22 @@ class _Upload:
     def _store(self, blocks: Iterator[bytes], size: int) -> _Stored:
         snapshot = SnapshotHash()
         ciphertext_hash = hashlib.sha256()
-        received = self._hashed_blocks(blocks, snapshot.take)
+        received = self._hashed_blocks(blocks, snapshot.update)
         limits = Limits(idle=IDLE_SECONDS, total=self._deadline - time.monotonic())
         if not self._recipients:
-            tags = send(received, size, self.way, limits, go_on=self._raise_if_cancelled)
+            tags = send(
+                received,
+                size,
+                self.upload_target,
+                limits,
+                raise_if_cancelled=self._raise_if_cancelled,
+            )
             return _Stored(snapshot=snapshot, encryption=None, tags=tags)
         length, ciphertext = age.encrypt(received, size, self._recipients)
         sent = self._hashed_blocks(ciphertext, ciphertext_hash.update)
-        tags = send(sent, length, self.way, limits, go_on=self._raise_if_cancelled)
+        tags = send(
+            sent, length, self.upload_target, limits, raise_if_cancelled=self._raise_if_cancelled
+        )
         encryption = Encryption(
             recipients=self._recipients, size=length, sha256=ciphertext_hash.hexdigest()
         )

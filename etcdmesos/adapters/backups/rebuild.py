@@ -45,7 +45,7 @@ class Rebuilt:
 
 
 def rebuild(
-    repository: BackupRepository, plan: Plan, path: Path, *, seconds: float, room: int = 0
+    repository: BackupRepository, plan: Plan, path: Path, *, seconds: float, max_bytes: int = 0
 ) -> Rebuilt:
     """Write the snapshot that `plan` describes.  It appears at `path` only once it is complete.
 
@@ -90,7 +90,7 @@ def rebuild(
                 until=revision,
                 users_from=users_snapshot,
                 emptied=buckets_from(Origin.NOWHERE),
-                room=room,
+                room=max_bytes,
                 verified=True,
             )
         except NotReadable as error:
@@ -110,7 +110,7 @@ def rebuild(
     )
 
 
-def strip(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
+def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
     """Copy `snapshot` without the buckets that are never restored, such as the alarms.
 
     If `leases` is true, leave out the leases and their keys too.  Raises NotReadable and OSError.
@@ -176,7 +176,7 @@ class NotInSnapshot(EtcdMesosError):
     """
 
 
-def move_back(snapshot: Path, to: Path, at: Moment) -> Written:
+def rewind_snapshot(snapshot: Path, to: Path, at: Moment) -> Written:
     """Copy `snapshot` as it was at an earlier revision, using its own history and no change log.
 
     Raises NotInSnapshot and OSError.

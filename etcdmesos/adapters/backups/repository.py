@@ -16,7 +16,7 @@ from urllib.parse import unquote
 from attrs import frozen
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.catalogue import STAMP, CatalogueCache, CatalogueReader
+from etcdmesos.adapters.backups.catalogue import TIMESTAMP_FORMAT, CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
@@ -35,7 +35,7 @@ from etcdmesos.backups.manifest import (
 
 
 @frozen(kw_only=True)
-class Content:
+class SizeAndHash:
     """The size and hash of a snapshot that was read from the target."""
 
     size: int
@@ -80,7 +80,7 @@ class BackupRepository:
         """
         seconds = self._wall_clock()
         while True:
-            stamp = time.strftime(STAMP, time.gmtime(seconds))
+            stamp = time.strftime(TIMESTAMP_FORMAT, time.gmtime(seconds))
             name = names.make_backup_name(stamp, origin, generation, epoch)
             if self._reader.listed.isdisjoint((name + MANIFEST_SUFFIX, name + SNAPSHOT_SUFFIX)):
                 return name
@@ -113,7 +113,7 @@ class BackupRepository:
             self._target.write(marker, uninstalled.CONTENT)
 
     @contextlib.contextmanager
-    def _snapshot(
+    def _open_snapshot(
         self, name: str, encryption: names.Encryption | None, seconds: float
     ) -> Iterator[Iterator[bytes]]:
         """Open a backup's snapshot as blocks of plaintext.  Raises TargetFailed and NoKey."""
@@ -128,20 +128,20 @@ class BackupRepository:
 
     def read_back(
         self, name: str, *, seconds: float, encryption: names.Encryption | None = None
-    ) -> Content:
+    ) -> SizeAndHash:
         """Read a backup's whole snapshot, and return its size and hash.
 
         Raises Damaged unless it ends with etcd's integrity hash, and TargetFailed.
         """
         snapshot_hash = SnapshotHash()
-        with self._snapshot(name, encryption, seconds) as blocks:
+        with self._open_snapshot(name, encryption, seconds) as blocks:
             for block in blocks:
-                snapshot_hash.take(block)
-        if not snapshot_hash.sound:
+                snapshot_hash.update(block)
+        if not snapshot_hash.is_intact:
             raise Damaged(f"{name} is damaged: its integrity hash is missing or wrong")
-        return Content(size=snapshot_hash.size, sha256=snapshot_hash.sha256)
+        return SizeAndHash(size=snapshot_hash.size, sha256=snapshot_hash.sha256)
 
-    def count(self, manifest: Manifest, *, seconds: float) -> None:
+    def verify_and_commit(self, manifest: Manifest, *, seconds: float) -> None:
         """Verify the uploaded snapshot, then write `manifest`, which completes the backup.
 
         Needs no private key.  Raises TargetFailed.
@@ -159,7 +159,7 @@ class BackupRepository:
         actual = self.read_back(manifest.name, seconds=seconds, encryption=manifest.encryption)
         _check_size_and_hash(manifest.name, actual, manifest)
 
-    def _hash_stored_file(self, name: str, seconds: float) -> Content:
+    def _hash_stored_file(self, name: str, seconds: float) -> SizeAndHash:
         """Return the size and hash of a backup's snapshot file, without decrypting it."""
         size = 0
         digest = hashlib.sha256()
@@ -167,7 +167,7 @@ class BackupRepository:
             for block in blocks:
                 size += len(block)
                 digest.update(block)
-        return Content(size=size, sha256=digest.hexdigest())
+        return SizeAndHash(size=size, sha256=digest.hexdigest())
 
     def fetch(self, manifest: Manifest, path: Path, *, seconds: float) -> None:
         """Download a snapshot in plaintext.  It appears at `path` only if it matches `manifest`.
@@ -179,7 +179,7 @@ class BackupRepository:
         partial = path.with_name(f".{path.name}.partial")
         partial.unlink(missing_ok=True)  # a killed process may have left it
         try:
-            with self._snapshot(manifest.name, manifest.encryption, seconds) as blocks:
+            with self._open_snapshot(manifest.name, manifest.encryption, seconds) as blocks:
                 with open(partial, "xb", opener=_open_owner_only) as stream:
                     for block in blocks:
                         digest.update(block)
@@ -205,7 +205,9 @@ class BackupRepository:
         self._target.delete(name + names.SNAPSHOT_SUFFIX)
 
 
-def _check_size_and_hash(name: str, actual: Content, expected: Manifest | names.Encryption) -> None:
+def _check_size_and_hash(
+    name: str, actual: SizeAndHash, expected: Manifest | names.Encryption
+) -> None:
     """Raise Damaged unless the size and the hash are as expected."""
     if (actual.size, actual.sha256) != (expected.size, expected.sha256):
         raise Damaged(
@@ -218,7 +220,7 @@ def _open_owner_only(path: str, flags: int) -> int:
     return os.open(path, flags, mode=0o600)
 
 
-def named(path: str) -> Path:
+def file_url_path(path: str) -> Path:
     """Return the local path for the path of a `file://` URL.
 
     It is percent-decoded only if the literal path is missing and the decoded one's folder exists.

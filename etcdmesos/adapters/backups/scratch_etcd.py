@@ -28,12 +28,12 @@ from etcdmesos.adapters.etcd.grpc_call import UNIX, unix_socket
 from etcdmesos.adapters.etcd.hashing import Hasher
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.processes.child_process import CannotStart
-from etcdmesos.adapters.processes.reseed_programs import LOG_FILE, Programs, Running
+from etcdmesos.adapters.processes.reseed_programs import LOG_FILE, ProgramRunner, TemporaryEtcd
 from etcdmesos.backups.drill import NotRestorable, NotTried
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
-NAME = "drill"
-LIMIT = 600.0
+MEMBER_NAME = "drill"
+TIMEOUT_SECONDS = 600.0
 """The timeout for the restore, and again for etcd's start.  It grows with the snapshot's size."""
 WAL_BYTES = 128 * 1024 * 1024
 """etcd reserves two log files of 64 MB."""
@@ -57,7 +57,7 @@ _KILLED_BY_SIGNAL = "ended with status -"
 
 
 @frozen(kw_only=True)
-class Scratch:
+class ScratchEtcd:
     """An etcd that serves the restored data."""
 
     hasher: Hasher
@@ -120,17 +120,17 @@ def _delete_abandoned(parent: Path) -> None:
 @contextlib.contextmanager
 def scratch_etcd(
     snapshot: Path, *, etcd: Path, tool: Path, cancelled: threading.Event
-) -> Iterator[Scratch]:
+) -> Iterator[ScratchEtcd]:
     """Restore `snapshot`, which lies in a private folder, and run etcd on it.  `tool` is etcdutl,
     before 3.5 etcdctl.  Raises NotRestorable, NotTried and Cancelled."""
     folder = snapshot.parent
-    timeout = LIMIT + snapshot.stat().st_size / COPY_BYTES_PER_SECOND
+    timeout = TIMEOUT_SECONDS + snapshot.stat().st_size / COPY_BYTES_PER_SECOND
     peer = f"unix://{_PEER_SOCKET}"
     key = secrets.token_hex(32)
     (folder / "key").write_text(key)
     member_flags = (
-        *(f"--name={NAME}", "--data-dir=data"),
-        *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={NAME}={peer}"),
+        *(f"--name={MEMBER_NAME}", "--data-dir=data"),
+        *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={MEMBER_NAME}={peer}"),
     )
     command = (
         *(str(etcd), *member_flags, f"--listen-peer-urls={peer}"),
@@ -139,7 +139,7 @@ def scratch_etcd(
         *("--logger=zap", "--log-outputs=stderr"),
     )
     with (
-        contextlib.closing(Programs(folder, cancelled)) as programs,
+        contextlib.closing(ProgramRunner(folder, cancelled)) as programs,
         _folder_descriptor(folder) as folder_fd,
     ):
         started_at = time.monotonic()
@@ -150,12 +150,12 @@ def scratch_etcd(
         restored_at = time.monotonic()
         # The folder's own path may be too long for a socket.
         url = f"{UNIX}/proc/self/fd/{folder_fd}/{_CLIENT_SOCKET}"
-        with programs.serving(command, url) as running:
+        with programs.run_etcd(command, url) as running:
             pause = partial(_pause, running, programs, folder, restored_at + timeout)
             while (auth_revision := _auth_revision(url)) is None:
                 pause()
             hasher = Hasher(url, timeout, lambda call: call(_root_token(key, auth_revision)))
-            yield Scratch(
+            yield ScratchEtcd(
                 hasher=hasher,
                 revision=_wait_for_revision(hasher, pause),
                 restore_seconds=restored_at - started_at,
@@ -185,10 +185,10 @@ def _wait_for_revision(hasher: Hasher, pause: Callable[[], None]) -> int:
         pause()
 
 
-def _pause(running: Running, programs: Programs, folder: Path, deadline: float) -> None:
+def _pause(running: TemporaryEtcd, programs: ProgramRunner, folder: Path, deadline: float) -> None:
     """Wait briefly for etcd.  Raise if the drill is cancelled, etcd exits or `deadline` passes."""
-    programs.go_on()
-    if exit_message := running.ended(_POLL_SECONDS):
+    programs.raise_if_cancelled()
+    if exit_message := running.wait_for_exit(_POLL_SECONDS):
         raise _classify_failure(f"etcd {exit_message}", folder)
     if time.monotonic() > deadline:
         raise NotTried("etcd did not serve the restored data in time")

@@ -17,7 +17,7 @@ from etcdmesos.protocol.orders import UploadTarget
 
 T = TypeVar("T")
 
-SHORT = Limits(idle=10.0, total=30.0)
+SHORT_LIMITS = Limits(idle=10.0, total=30.0)
 """The timeouts for every request that does not transfer a snapshot."""
 IDLE_SECONDS = 30.0
 """The longest allowed pause in the transfer of a snapshot."""
@@ -100,7 +100,7 @@ class Target(Protocol):
         ...
 
 
-def subfolder(name: str) -> str:
+def validated_subfolder(name: str) -> str:
     """Return `name` if deleting that subfolder cannot delete anything else.  Raises ValueError."""
     if not re.fullmatch(r"\w[\w.-]*", name):
         raise ValueError(f"not the name of a subfolder: {name!r}")
@@ -124,14 +124,14 @@ def delete_each(files: Sequence[str], delete: Callable[[str], None]) -> None:
             delete(file)
 
     shares = [
-        on_a_thread(partial(delete_share, n)) for n in range(min(_DELETE_THREADS, len(files)))
+        run_in_thread(partial(delete_share, n)) for n in range(min(_DELETE_THREADS, len(files)))
     ]
     wait(shares)
     for share in shares:
         share.result()
 
 
-def on_a_thread(function: Callable[[], T]) -> Future[T]:
+def run_in_thread(function: Callable[[], T]) -> Future[T]:
     """Call `function` on a new daemon thread, and return a future for its result."""
     outcome = Future[T]()
 

@@ -22,13 +22,17 @@ from typing import IO
 
 from attrs import evolve, field, frozen
 
-from etcdmesos.adapters.backups.targets.refusals import may_pass, said, what_to_set
+from etcdmesos.adapters.backups.targets.refusals import (
+    advice_for_status,
+    error_message,
+    is_retryable,
+)
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.http.client import BLOCK_BYTES, Limits, RequestFailed, request
 from etcdmesos.adapters.http.pinned import unpinned
-from etcdmesos.adapters.sandbox.files import NotInSandbox, whole_file
+from etcdmesos.adapters.sandbox.files import SandboxError, stream_verified
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent
@@ -37,7 +41,7 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-HELD_BYTES = 5 * 1024 * 1024 * 1024
+MAX_BUFFERED_PART_BYTES = 5 * 1024 * 1024 * 1024
 """The largest part that S3 accepts.
 
 Parts up to this size are buffered in the sandbox, and the next one is read during the upload.
@@ -45,7 +49,7 @@ Buffering allows retries, and provides the MD5 that S3 requires under Object Loc
 """
 IN_MEMORY_BYTES = 8 * 1024 * 1024
 """Parts up to this size are buffered in memory instead of on disk."""
-PAUSES = (1.0, 2.0, 4.0, 8.0, 16.0)
+RETRY_DELAYS = (1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds to wait before each retry of a part.  AWS recommends exponential backoff."""
 _POLL_SECONDS = 0.2
 _MAX_RESPONSE_BYTES = 64 * 1024
@@ -62,10 +66,10 @@ class _Busy(UploadFailed):
 def send(
     blocks: Iterator[bytes],
     size: int,
-    way: UploadTarget,
+    upload_target: UploadTarget,
     limits: Limits,
     *,
-    go_on: Callable[[], None] = lambda: None,
+    raise_if_cancelled: Callable[[], None] = lambda: None,
     folder: Path | None = None,
 ) -> tuple[str, ...]:
     """Upload `blocks`, which have `size` bytes in total, and return the ETag of each part.
@@ -74,20 +78,24 @@ def send(
     `folder`.  Raises UploadFailed, RequestFailed, and whatever `blocks` raises.  The upload is then
     incomplete, and is never reported to the target as complete.
     """
-    if size > way.part_bytes * len(way.parts):
+    if size > upload_target.part_bytes * len(upload_target.parts):
         raise UploadFailed(f"the snapshot has {size} bytes, more than the target accepts")
     source = _BlockReader(blocks)
-    if way.means is Means.FILE:
-        _write_file(Path(way.parts[0]), source, size, limits)
+    if upload_target.means is Means.FILE:
+        _write_file(Path(upload_target.parts[0]), source, size, limits)
         return ()
-    uploader = _PartUploader(way.headers, limits, time.monotonic() + limits.total, go_on)
-    if way.part_bytes <= HELD_BYTES:
-        with contextlib.closing(_prefetch(_buffered_parts(source, size, way, folder))) as parts:
-            return tuple(uploader.patiently(part) for part in parts)
+    uploader = _PartUploader(
+        upload_target.headers, limits, time.monotonic() + limits.total, raise_if_cancelled
+    )
+    if upload_target.part_bytes <= MAX_BUFFERED_PART_BYTES:
+        with contextlib.closing(
+            _prefetch(_buffered_parts(source, size, upload_target, folder))
+        ) as parts:
+            return tuple(uploader.put_with_retries(part) for part in parts)
     etags: list[str] = []
-    for url, length in _part_urls_and_lengths(size, way):
-        etags.append(uploader.once(url, source.take(length), length))
-    source.end()
+    for url, length in _part_urls_and_lengths(size, upload_target):
+        etags.append(uploader.put(url, source.take(length), length))
+    source.expect_end()
     return tuple(etags)
 
 
@@ -123,7 +131,7 @@ def _buffered_parts(
             )
             md5 = _copy_with_md5(source.take(length), file)
             if not size:
-                source.end()
+                source.expect_end()
             close_on_error.pop_all()
         yield _Part(url, length, file, md5)
 
@@ -175,12 +183,12 @@ class _PartUploader:
     headers: Mapping[str, str] = field(repr=False)
     limits: Limits
     deadline: float
-    go_on: Callable[[], None]
+    raise_if_cancelled: Callable[[], None]
 
-    def patiently(self, part: _Part) -> str:
+    def put_with_retries(self, part: _Part) -> str:
         """Send a buffered part and return its ETag.  Retry if the target is busy or unreachable."""
         with part.content:
-            for pause in PAUSES:
+            for pause in RETRY_DELAYS:
                 try:
                     return self._put_buffered(part)
                 except (_Busy, RequestFailed):
@@ -190,11 +198,11 @@ class _PartUploader:
             return self._put_buffered(part)
 
     def _put_buffered(self, part: _Part) -> str:
-        return self.once(
+        return self.put(
             part.url, self._blocks(part.content), part.length, {"Content-MD5": part.md5}
         )
 
-    def once(
+    def put(
         self,
         url: str,
         blocks: Iterator[bytes],
@@ -224,22 +232,24 @@ class _PartUploader:
             if response.status in (200, 201, 204):
                 response.body(_MAX_RESPONSE_BYTES)
                 return response.headers.get("etag", "")
-            reason = said(response.body(_MAX_RESPONSE_BYTES)) or what_to_set(response.status)
+            reason = error_message(response.body(_MAX_RESPONSE_BYTES)) or advice_for_status(
+                response.status
+            )
             message = f"the target rejected the upload with {response.status}" + (
                 f" ({reason})" if reason else ""
             )
-            raise (_Busy if may_pass(response.status, reason) else UploadFailed)(message)
+            raise (_Busy if is_retryable(response.status, reason) else UploadFailed)(message)
 
     def _blocks(self, part: IO[bytes]) -> Iterator[bytes]:
         part.seek(0)
         while block := part.read(BLOCK_BYTES):
-            self.go_on()
+            self.raise_if_cancelled()
             yield block
 
     def _wait(self, seconds: float) -> None:
         until = time.monotonic() + seconds
         while time.monotonic() < until:
-            self.go_on()
+            self.raise_if_cancelled()
             time.sleep(_POLL_SECONDS)
 
 
@@ -257,14 +267,14 @@ def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> 
                 stream.write(block)
                 if time.monotonic() > deadline:
                     raise UploadFailed("the upload took too long")
-            source.end()
+            source.expect_end()
             stream.flush()
             os.fsync(stream.fileno())
         partial.replace(path)
     except OSError as error:
         reason = os.strerror(error.errno).lower() if error.errno else type(error).__name__
         if isinstance(error, PermissionError):
-            reason += f" for user {_user()}, which this member runs as"
+            reason += f" for user {_user_name()}, which this member runs as"
         if isinstance(error, FileNotFoundError):
             reason += ": do this agent and the scheduler share this folder?"
         raise UploadFailed(f"writing to {path.parent}: {reason}") from error
@@ -273,7 +283,7 @@ def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> 
             partial.unlink(missing_ok=True)
 
 
-def _user() -> str:
+def _user_name() -> str:
     try:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
@@ -297,7 +307,7 @@ class _BlockReader:
             length -= len(block)
             yield block
 
-    def end(self) -> None:
+    def expect_end(self) -> None:
         """Raise UploadFailed if data remains.  This also runs the stream's own final checks."""
         if self._leftover or next(self._blocks, b""):
             raise UploadFailed("the snapshot is longer than etcd reported")
@@ -306,7 +316,7 @@ class _BlockReader:
 # The port
 
 
-NEWS_SECONDS = 5.0
+PROGRESS_SECONDS = 5.0
 """The interval between progress reports."""
 CLOSE_SECONDS = 3.0
 CATCH_UP_SECONDS = 10.0
@@ -322,7 +332,7 @@ class BackupUpload(Port):
 
     carries_out = (SendBackup, StopBackup)
     harmless = carries_out
-    expected = (SnapshotFailed, RequestFailed, UploadFailed, GatewayError, NotInSandbox)
+    expected = (SnapshotFailed, RequestFailed, UploadFailed, GatewayError, SandboxError)
     knows_secrets = True
     process = "executor"
     close_seconds = CLOSE_SECONDS
@@ -401,7 +411,7 @@ class BackupUpload(Port):
         self, command: SendBackup, kept: Kept, limits: Limits, stop: threading.Event
     ) -> Event:
         """Upload a snapshot file that was kept in the sandbox."""
-        with whole_file(self._sandbox / kept.path, kept.sha256) as (blocks, size):
+        with stream_verified(self._sandbox / kept.path, kept.sha256) as (blocks, size):
             tags = self._send_with_progress(command, blocks, size, limits, stop)
         return BackupSent(
             name=command.name,
@@ -442,7 +452,7 @@ class BackupUpload(Port):
             size,
             command.way,
             limits,
-            go_on=raise_if_cancelled,
+            raise_if_cancelled=raise_if_cancelled,
             folder=self._sandbox,
         )
 
@@ -458,5 +468,5 @@ class _ProgressReporter:
     def add(self, sent: int) -> None:
         self._sent += sent
         if time.monotonic() >= self._next_report_at:
-            self._next_report_at = time.monotonic() + NEWS_SECONDS
+            self._next_report_at = time.monotonic() + PROGRESS_SECONDS
             self._report(self._sent)

@@ -187,7 +187,7 @@ class Authority:
         key = new_key()
         return Issued(certificate=self.sign(public_pem(key), contents), key=private_pem(key))
 
-    def try_out(self, contents: CertificateContents) -> None:
+    def check_accepted(self, contents: CertificateContents) -> None:
         """Check that members would accept such a certificate, from a server and from a client.
 
         Raises NotAccepted with the reason, or Unavailable if the CA is not valid yet.
@@ -209,7 +209,7 @@ class Authority:
         except ssl.SSLError as error:
             raise NotAccepted(str(error.reason or error).lower().replace("_", " ")) from None
 
-    def fitting(self, contents: CertificateContents) -> CertificateContents:
+    def without_forbidden_names(self, contents: CertificateContents) -> CertificateContents:
         """Return `contents` without the addresses and host names that this CA may not sign for.
 
         A single such name would invalidate the whole certificate.  Raises Unavailable.
@@ -217,7 +217,7 @@ class Authority:
 
         def accepted(addresses: tuple[str, ...], names: tuple[str, ...]) -> bool:
             try:
-                self.try_out(evolve(contents, addresses=addresses, names=names))
+                self.check_accepted(evolve(contents, addresses=addresses, names=names))
             except NotAccepted:
                 return False
             return True
@@ -402,8 +402,8 @@ def _permitted_member_contents(
     """
     # Unavailable means that this machine's clock may be wrong, so leave the check to the executor.
     with suppress(Unavailable):
-        contents = evolve(authority.fitting(contents), addresses=contents.addresses)
-        authority.try_out(contents)
+        contents = evolve(authority.without_forbidden_names(contents), addresses=contents.addresses)
+        authority.check_accepted(contents)
     return contents
 
 
@@ -430,7 +430,7 @@ def trial_member(authority: Authority, framework: str) -> TrialMember:
     return issue_for
 
 
-def signed_by_itself(
+def self_renewing_identity(
     authority: Authority, name: str, server_name: str, lifetime: float, clock: Callable[[], float]
 ) -> IdentityProvider:
     """Return a provider that issues its own certificate with `authority`, and renews it in time.

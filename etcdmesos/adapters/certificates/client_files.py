@@ -13,7 +13,7 @@ from etcdmesos.adapters.certificates.identity import (
     Identity,
     accepted_subject,
     common_name,
-    of_files,
+    identity_from_files,
     validity,
 )
 from etcdmesos.errors import BadUsage
@@ -38,7 +38,7 @@ class ClientFiles:
         self.cert_file = cert_file
         self._last_usable = Identity(authorities=b"")
         try:
-            self._read = of_files(ca_file, cert_file, key_file, server_name, warn=False)
+            self._read = identity_from_files(ca_file, cert_file, key_file, server_name, warn=False)
         except BadUsage as error:
             raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
         self._reload()

@@ -60,7 +60,7 @@ class Identity:
         context.set_alpn_protocols(["h2"])
         return context
 
-    def serving(self) -> ssl.SSLContext:
+    def server_context(self) -> ssl.SSLContext:
         """Return a new server context, which requires no client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         with in_memory(self.certificate + b"\n" + self.key) as path:
@@ -84,7 +84,7 @@ class Identity:
         return context
 
 
-def of_this_machine() -> ssl.SSLContext:
+def system_tls_context() -> ssl.SSLContext:
     """Return a client context that trusts the system's CAs and has no certificate."""
     context = ssl.create_default_context()
     _add_mesos_ciphers(context)
@@ -145,7 +145,7 @@ def _handshake_in_memory(identity: Identity, client_context: ssl.SSLContext) -> 
 
     The server trusts the CAs of `identity`.  Raises ssl.SSLError if either side rejects the other.
     """
-    server_context = identity.serving()
+    server_context = identity.server_context()
     server_context.verify_mode = ssl.CERT_REQUIRED
     server_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     server_context.load_verify_locations(cadata=identity.authorities.decode("ascii", "replace"))
@@ -160,7 +160,7 @@ def _handshake_in_memory(identity: Identity, client_context: ssl.SSLContext) -> 
     return server.getpeercert()
 
 
-def of_files(
+def identity_from_files(
     authorities: str,
     certificate: str,
     key: str,

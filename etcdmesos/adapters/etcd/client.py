@@ -19,7 +19,12 @@ import grpc
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, in_memory
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome, host_and_port
-from etcdmesos.adapters.etcd.interceptors import WITH_LEADER, Login, Members, WatchRefused
+from etcdmesos.adapters.etcd.interceptors import (
+    WITH_LEADER,
+    FailoverChannel,
+    LoginInterceptor,
+    WatchRefused,
+)
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import ListedMember, MemberList, bracketed
@@ -61,7 +66,7 @@ class NoAddress(EtcdMesosError):
     """None of the members' host names has an IPv4 address."""
 
 
-def client_of(
+def cluster_client(
     client_urls: Sequence[str],
     timeout: float,
     user: str = "",
@@ -81,7 +86,7 @@ def client_of(
         addresses += [(str(address[0]), int(address[1])) for *_, address in resolved]
     if not addresses:
         raise NoAddress(f"no IPv4 address is known for any of {', '.join(client_urls)}")
-    with secured(client_urls[0], tls_identity, _CLUSTER_CHANNEL_OPTIONS) as arguments:
+    with client_arguments(client_urls[0], tls_identity, _CLUSTER_CHANNEL_OPTIONS) as arguments:
         # Open one channel per address.  Each has all addresses, but tries a different one first.
         clients = [
             _Client(
@@ -90,15 +95,15 @@ def client_of(
             for first in range(len(addresses))
         ]
     client = clients[0]
-    members = Members([each_client.channel for each_client in clients])
+    members = FailoverChannel([each_client.channel for each_client in clients])
     channel = grpc.intercept_channel(members, members)
     if user:
         authenticate = etcd3.etcdrpc.AuthStub(channel).Authenticate
         request = etcd3.etcdrpc.AuthenticateRequest(name=user, password=password)
         channel = grpc.intercept_channel(
-            channel, Login(lambda: str(authenticate(request, timeout).token))
+            channel, LoginInterceptor(lambda: str(authenticate(request, timeout).token))
         )
-    _speak_through(client, channel)
+    _replace_channel(client, channel)
     stub = etcd3.etcdrpc.WatchStub(channel)
     client.watcher = Watcher(stub, timeout=timeout, metadata=WITH_LEADER)
     return client
@@ -161,7 +166,7 @@ class _Lock(etcd3.Lock):  # type: ignore[misc]  # python-etcd3 ships no types
 
 
 @contextmanager
-def secured(
+def client_arguments(
     url: str, tls_identity: IdentityProvider | None, options: tuple[Any, ...]
 ) -> Iterator[dict[str, Any]]:
     """Yield the keyword arguments of an Etcd3Client for `url`: TLS files and gRPC's `options`.
@@ -185,7 +190,7 @@ def secured(
         yield {"grpc_options": options, **tls_paths}
 
 
-def _speak_through(client: etcd3.Etcd3Client, channel: grpc.Channel) -> None:
+def _replace_channel(client: etcd3.Etcd3Client, channel: grpc.Channel) -> None:
     """Make `client` send its calls through `channel`, which has the interceptors.
 
     python-etcd3 can log in by itself, but never renews its token.
@@ -231,7 +236,7 @@ class Watcher(etcd3.watch.Watcher):  # type: ignore[misc]  # python-etcd3 ships 
         try:
             return super().add_callback(*arguments, **options)
         except WatchRefused as error:
-            if not error.again:
+            if not error.retryable:
                 raise
         return super().add_callback(*arguments, **options)
 
@@ -251,12 +256,12 @@ class Watcher(etcd3.watch.Watcher):  # type: ignore[misc]  # python-etcd3 ships 
         super()._handle_response(response)
 
 
-def client_of_one(
+def member_client(
     client_url: str, timeout: float, tls_identity: IdentityProvider | None
 ) -> etcd3.Etcd3Client:
     """Build a client for one member, which may have an IPv6 address.  Raises BadUsage."""
     host, port = host_and_port(client_url)
-    with secured(client_url, tls_identity, CHANNEL_OPTIONS) as arguments:
+    with client_arguments(client_url, tls_identity, CHANNEL_OPTIONS) as arguments:
         return etcd3.Etcd3Client(bracketed(host), port, timeout=timeout, **arguments)
 
 
@@ -266,7 +271,7 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
     Raises GatewayError unless a quorum confirms it.
     """
     rpc = etcd3.etcdrpc
-    with client_of_one(client_url, timeout, tls_identity) as client:
+    with member_client(client_url, timeout, tls_identity) as client:
         try:
             try:
                 client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)

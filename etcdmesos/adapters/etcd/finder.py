@@ -16,11 +16,15 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMember
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.grpc_call import CUT, NOT_GRPC
+from etcdmesos.adapters.etcd.grpc_call import CONNECTION_LOST, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
-from etcdmesos.adapters.etcd.limits import Limits
-from etcdmesos.adapters.etcd.without_login import members_at, options_told_to_all, v2_told_to_all
+from etcdmesos.adapters.etcd.limits import LimitProber
+from etcdmesos.adapters.etcd.without_login import (
+    members_at_peer_url,
+    read_command_line_options,
+    read_v2_usage,
+)
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import NO_USER_ERROR
 from etcdmesos.etcd.members import (
@@ -104,7 +108,7 @@ class Finder:
             try:
                 listing = gateway.list_members()
                 refusal = listing.refusal or self._password_login_error(url)
-                return evolve(listing, refusal=refusal), version_at(gateway)
+                return evolve(listing, refusal=refusal), cluster_version_or_empty(gateway)
             except GatewayError as error:
                 failures.setdefault(url, f"{url}: {error}")
         raise GatewayError(Outcome.UNREACHABLE, "; ".join(failures.values()))
@@ -127,7 +131,7 @@ class Finder:
         if self.user is None:
             return NO_USER_ERROR
         try:
-            self.user.speaking(needs_token, anonymous.authenticate, self.timeout)
+            self.user.call_with_token(needs_token, anonymous.authenticate, self.timeout)
         except GatewayError as error:
             return str(error)
         return ""
@@ -158,20 +162,22 @@ class Finder:
         size = member.health.db_size
         try:
             quota = self._gateway(url).quota()
-            v2 = v2_told_to_all(url, Deadline.of(self.timeout), self.tls_identity)
+            v2 = read_v2_usage(url, Deadline.from_now(self.timeout), self.tls_identity)
         except GatewayError as error:
             member = evolve(member, unmeasured=str(error))
         else:
             member = evolve(member, quota=quota, v2=v2, unmeasured="" if quota else _NO_METRICS)
         # Beyond the quota, even a rejected transaction makes etcd raise its alarm.
         full = 0 < member.quota <= size
-        limits = {} if full else Limits(url, self.timeout, self.tls_identity).as_options()
+        limits = {} if full else LimitProber(url, self.timeout, self.tls_identity).as_options()
         return evolve(member, options={**limits, **self._options(url)})
 
     def _options(self, url: str) -> Mapping[str, str]:
         """Return the member's command-line options, or {} if they cannot be read."""
         with suppress(GatewayError, BadUsage, ValueError, KeyError, TypeError):
-            return options_told_to_all(url, Deadline.of(self.timeout), self.tls_identity)
+            return read_command_line_options(
+                url, Deadline.from_now(self.timeout), self.tls_identity
+            )
         return {}
 
     def _check_peer_urls(self, member: FoundMember) -> FoundMember:
@@ -199,13 +205,13 @@ class Finder:
             return ""
         try:
             identity = self.trial(address)
-            members_at(url, Deadline.of(self.timeout), lambda: identity)
+            members_at_peer_url(url, Deadline.from_now(self.timeout), lambda: identity)
         except (EtcdMesosError, ValueError) as error:
             return f"{url}: {error}"
         return ""
 
 
-def version_at(gateway: Gateway) -> str:
+def cluster_version_or_empty(gateway: Gateway) -> str:
     """Return the cluster version, or "" on an error: a member list is useful without it."""
     try:
         return gateway.cluster_version()
@@ -226,5 +232,5 @@ def _is_auth_enabled(gateway: Gateway) -> bool:
 
 def _tls_hint(url: str, error: GatewayError) -> str:
     """Return a hint if a plain connection was accepted but did not speak gRPC, or else ""."""
-    not_grpc = str(error) in (CUT, NOT_GRPC) or "connection reset" in str(error)
+    not_grpc = str(error) in (CONNECTION_LOST, NOT_GRPC) or "connection reset" in str(error)
     return " (if it uses TLS, use an https:// URL)" if not_grpc and url.startswith("http:") else ""

@@ -17,19 +17,19 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import (
-    ANSWER_BYTES_MAX,
+    DEFAULT_MAX_RESPONSE_BYTES,
     Deadline,
     GatewayError,
     Outcome,
-    ask,
     host_and_port,
+    send_request,
 )
 from etcdmesos.adapters.etcd.without_login import (
     health_without_login,
-    keys_told_to_all,
-    list_told_to_all,
-    quota_told_to_all,
-    voter_told_to_all,
+    key_count_without_login,
+    member_list_without_login,
+    own_entry_without_login,
+    read_quota,
 )
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import COMMON_NAME_ERROR, is_auth_disabled_error, is_compacted
@@ -99,7 +99,7 @@ class Gateway:
     user: EtcdUser | None = field(default=None, repr=False, eq=False)
     tls_identity: IdentityProvider | None = field(default=None, repr=False, eq=False)
     """The TLS identity for an https:// URL."""
-    longest: int = ANSWER_BYTES_MAX
+    max_response_bytes: int = DEFAULT_MAX_RESPONSE_BYTES
 
     def __attrs_post_init__(self) -> None:
         host_and_port(self.client_url)
@@ -124,22 +124,22 @@ class Gateway:
         if self.user is None:
             return self._status("")
         health = self._status(self.user.token)
-        self.user.meets(health.cluster_id)
+        self.user.drop_token_unless_from(health.cluster_id)
         return health
 
     def _status(self, token: str) -> MemberHealth:
         """Call Status, and fall back on the pages without a login if it is denied or hangs."""
-        deadline = Deadline.of(self.timeout)
+        deadline = Deadline.from_now(self.timeout)
         share = _STATUS_SHARE_WITH_TOKEN if token else _STATUS_SHARE
         status_deadline = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
         try:
-            return _parse_health(self._ask("/v3/maintenance/status", {}, status_deadline, token))
+            return _parse_health(self._send("/v3/maintenance/status", {}, status_deadline, token))
         except GatewayError as error:
             no_response = error.outcome is Outcome.UNKNOWN
             if not (error.lacks_access or no_response):
                 raise
             if self.user is not None:
-                self.user.is_refused(token, str(error))
+                self.user.note_rejection(token, str(error))
             # With a token, Status may only have waited for the member to learn that token.
             blocked = not (error.lacks_access or token)
             if blocked and time.monotonic() < status_deadline.until - _CLOCK_TOLERANCE_SECONDS:
@@ -148,14 +148,14 @@ class Gateway:
                 self.client_url, deadline, error, self.tls_identity, blocked=blocked
             )
 
-    def list_members(self, *, itself_will_do: bool = False) -> MemberList:
+    def list_members(self, *, allow_partial: bool = False) -> MemberList:
         """Return the member list, confirmed by a quorum.  Raises GatewayError without a quorum.
 
         With TLS and authentication, only users, members and the scheduler may read the list.  With
         `allow_partial`, other clients get a list that contains only this voter.
         """
-        deadline = Deadline.of(self.timeout)
-        own_entry_suffices = itself_will_do and self.client_url.startswith("https:")
+        deadline = Deadline.from_now(self.timeout)
+        own_entry_suffices = allow_partial and self.client_url.startswith("https:")
         if own_entry_suffices and (listing := self._list_without_denied_read(deadline)):
             return listing
         # etcd 3.4 has no linearizable list, and 3.5 returns its local list by default.  So do a
@@ -166,7 +166,9 @@ class Gateway:
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            list_without_login = voter_told_to_all if own_entry_suffices else list_told_to_all
+            list_without_login = (
+                own_entry_without_login if own_entry_suffices else member_list_without_login
+            )
             return list_without_login(self.client_url, deadline, error, self.tls_identity)
         return evolve(_parse_member_list(response), refusal=access_error)
 
@@ -202,9 +204,9 @@ class Gateway:
 
     def confirm_quorum(self) -> None:
         """Raise GatewayError unless a quorum responds.  This needs no permission."""
-        self._read_with_quorum(Deadline.of(self.timeout))
+        self._read_with_quorum(Deadline.from_now(self.timeout))
 
-    def read_nothing(self, deadline: Deadline | None = None) -> None:
+    def check_read_access(self, deadline: Deadline | None = None) -> None:
         """Do a minimal linearizable read.  Raises GatewayError if it is denied or fails."""
         self.call("/v3/kv/range", {"key": "AA==", "countOnly": True}, deadline)
 
@@ -214,7 +216,7 @@ class Gateway:
         Either result proves a quorum.  Raises GatewayError for any other failure.
         """
         try:
-            self.read_nothing(deadline)
+            self.check_read_access(deadline)
         except GatewayError as error:
             # etcd checks permissions only after a quorum has confirmed the read.
             if not error.lacks_access:
@@ -224,11 +226,13 @@ class Gateway:
 
     def cluster_version(self) -> str:
         """Return the cluster version, or "" until it is decided.  Raises GatewayError."""
-        return self._version("etcdcluster", Deadline.of(self.timeout * _VERSION_SHARE))
+        return self._version("etcdcluster", Deadline.from_now(self.timeout * _VERSION_SHARE))
 
     def _version(self, name: str, deadline: Deadline) -> str:
         """Return the field `name` of /version, or "" if it is not a version number."""
-        response = ask(self.client_url, "/version", deadline, tls_identity=self.tls_identity)
+        response = send_request(
+            self.client_url, "/version", deadline, tls_identity=self.tls_identity
+        )
         version = _parse_or_raise(lambda: str(json.loads(response.body)[name]))
         return version if version[:1].isdigit() else ""
 
@@ -248,8 +252,8 @@ class Gateway:
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            return keys_told_to_all(
-                self.client_url, Deadline.of(self.timeout), error, self.tls_identity
+            return key_count_without_login(
+                self.client_url, Deadline.from_now(self.timeout), error, self.tls_identity
             )
 
     def add_learner(self, peer_urls: Sequence[str]) -> ListedMember:
@@ -300,7 +304,7 @@ class Gateway:
 
     def quota(self) -> int:
         """Return the member's database quota in bytes, or 0 if unknown.  Raises GatewayError."""
-        return quota_told_to_all(self.client_url, Deadline.of(self.timeout), self.tls_identity)
+        return read_quota(self.client_url, Deadline.from_now(self.timeout), self.tls_identity)
 
     def authenticate(self, name: str, password: str) -> tuple[str, str]:
         """Log in, and return the token and the ID of the cluster that issued it.
@@ -309,7 +313,9 @@ class Gateway:
         """
         request = {"name": name, "password": password}
         try:
-            response = self._ask("/v3/auth/authenticate", request, Deadline.of(_LOGIN_SECONDS), "")
+            response = self._send(
+                "/v3/auth/authenticate", request, Deadline.from_now(_LOGIN_SECONDS), ""
+            )
         except GatewayError as error:
             if is_auth_disabled_error(str(error)):
                 return "", ""
@@ -323,28 +329,28 @@ class Gateway:
 
         Raises GatewayError.
         """
-        deadline = deadline or Deadline.of(self.timeout)
+        deadline = deadline or Deadline.from_now(self.timeout)
         if self.user is None:
-            return self._ask(path, request, deadline, "")
-        return self.user.speaking(
-            lambda token: self._ask(path, request, deadline, token),
+            return self._send(path, request, deadline, "")
+        return self.user.call_with_token(
+            lambda token: self._send(path, request, deadline, token),
             self.authenticate,
             deadline.until - time.monotonic(),
         )
 
-    def _ask(self, path: str, request: object, deadline: Deadline, token: str) -> dict[str, Any]:
+    def _send(self, path: str, request: object, deadline: Deadline, token: str) -> dict[str, Any]:
         headers = {"Content-Type": "application/json"}
         if token:
             headers["Authorization"] = token
         body = json.dumps(request).encode()
-        response = ask(
+        response = send_request(
             self.client_url,
             path,
             deadline,
             body=body,
             headers=headers,
             tls_identity=self.tls_identity,
-            longest=self.longest,
+            max_response_bytes=self.max_response_bytes,
         )
         return _decode_response(response.status, response.body)
 

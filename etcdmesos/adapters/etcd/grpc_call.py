@@ -33,11 +33,11 @@ _PREFIX = struct.Struct(">BI")
 """The prefix of a gRPC message: whether it is compressed, and its length."""
 _UNKNOWN = 2
 """gRPC's status code for any other error."""
-STREAM = 1
+STREAM_ID = 1
 UNIX = "unix://"
 REFUSED = "refused: "
 """The prefix of the message of an error that etcd itself has sent."""
-CUT = "the connection was lost in the middle of the stream"
+CONNECTION_LOST = "the connection was lost in the middle of the stream"
 NOT_GRPC = "the response is not gRPC"
 
 
@@ -55,10 +55,10 @@ class Rejected(StreamFailed):
     def __init__(self, code: int, etcd_message: str) -> None:
         super().__init__(f"{REFUSED}{etcd_message}")
         self.code = code
-        self.said = etcd_message
+        self.etcd_message = etcd_message
 
 
-def messages(
+def call_grpc(
     client_url: str,
     method: str,
     request: bytes,
@@ -67,7 +67,7 @@ def messages(
     seconds: float,
     user_token: str = "",
     tls_identity: IdentityProvider | None = None,
-    announced: int | None = None,
+    announced_length: int | None = None,
 ) -> Generator[bytes, None, None]:
     """Send the protobuf message `request`, and yield the responses until etcd ends the stream.
 
@@ -83,7 +83,9 @@ def messages(
         raise NoConnection(reason_of(error)) from error
     with connection:
         try:
-            http2 = begin(connection, client_url, method, request, user_token, announced)
+            http2 = start_call(
+                connection, client_url, method, request, user_token, announced_length
+            )
             yield from _read_messages(connection, http2, deadline)
         except TimeoutError as error:
             if time.monotonic() > deadline:
@@ -131,7 +133,7 @@ def _start_tls(
     )
 
 
-def begin(
+def start_call(
     connection: socket.socket,
     client_url: str,
     method: str,
@@ -164,9 +166,9 @@ def begin(
         ("te", "trailers"),
         *([("token", user_token)] if user_token else []),
     ]
-    http2.send_headers(STREAM, headers)
+    http2.send_headers(STREAM_ID, headers)
     http2.send_data(
-        STREAM, _PREFIX.pack(0, announced_length or len(request)) + request, end_stream=True
+        STREAM_ID, _PREFIX.pack(0, announced_length or len(request)) + request, end_stream=True
     )
     connection.sendall(http2.data_to_send())
     return http2
@@ -181,20 +183,20 @@ def _read_messages(
         if time.monotonic() > deadline:
             raise TimeoutError
         try:
-            ended = received(http2, block, buffer)
+            ended = process_frames(http2, block, buffer)
         except StreamFailed:
-            yield from whole_messages(buffer, MESSAGE_BYTES_MAX)
+            yield from pop_complete_messages(buffer, MESSAGE_BYTES_MAX)
             raise
-        yield from whole_messages(buffer, MESSAGE_BYTES_MAX)
+        yield from pop_complete_messages(buffer, MESSAGE_BYTES_MAX)
         if ended and buffer:
             raise StreamFailed("the stream ended in the middle of a message")
         if ended:
             return
         connection.sendall(http2.data_to_send())
-    raise StreamFailed(CUT)
+    raise StreamFailed(CONNECTION_LOST)
 
 
-def received(http2: H2Connection, block: bytes, data: bytearray) -> bool:
+def process_frames(http2: H2Connection, block: bytes, data: bytearray) -> bool:
     """Feed the received `block` to h2, and append the stream's payload to `data`.
 
     Returns whether the stream has ended.  Raises StreamFailed.
@@ -217,7 +219,7 @@ def received(http2: H2Connection, block: bytes, data: bytearray) -> bool:
             raise StreamFailed("the stream was cut off")
     ended = any(isinstance(event, StreamEnded) for event in events)
     if consumed_bytes and not ended:
-        http2.acknowledge_received_data(consumed_bytes, STREAM)
+        http2.acknowledge_received_data(consumed_bytes, STREAM_ID)
     return ended
 
 
@@ -231,7 +233,7 @@ def _raise_for_status(headers: dict[Any, Any]) -> None:
         raise Rejected(int(code) if code.isdecimal() else _UNKNOWN, " ".join(message.split()))
 
 
-def whole_messages(buffer: bytearray, max_message_bytes: int) -> Iterator[bytes]:
+def pop_complete_messages(buffer: bytearray, max_message_bytes: int) -> Iterator[bytes]:
     """Yield and remove the complete messages at the start of `buffer`.  Raises StreamFailed."""
     while len(buffer) >= _PREFIX.size:
         compressed, length = _PREFIX.unpack_from(buffer)

@@ -14,7 +14,7 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.adapters.etcd.gateway import Gateway, error_of_etcd
-from etcdmesos.adapters.etcd.grpc_call import NOT_GRPC, NoConnection, Rejected, messages
+from etcdmesos.adapters.etcd.grpc_call import NOT_GRPC, NoConnection, Rejected, call_grpc
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
 
@@ -87,13 +87,13 @@ _CALLS: Mapping[str, tuple[str, Fields, Fields]] = {
 class GrpcGateway(Gateway):
     """A Gateway that does not need etcd's JSON gateway.  `call` takes the paths in _CALLS only."""
 
-    def _ask(self, path: str, request: Any, deadline: Deadline, token: str) -> dict[str, Any]:
+    def _send(self, path: str, request: Any, deadline: Deadline, token: str) -> dict[str, Any]:
         method, request_fields, response_fields = _CALLS[path]
         seconds = round(deadline.until - time.monotonic(), 2)
         if seconds <= 0:
             raise GatewayError(Outcome.UNREACHABLE, f"no answer within {deadline.seconds:g} s")
         try:
-            responses = messages(
+            responses = call_grpc(
                 self.client_url,
                 f"/etcdserverpb.{method}",
                 _encode_request(request, request_fields),
@@ -104,7 +104,7 @@ class GrpcGateway(Gateway):
             )
             return _decode_message(Message(b"".join(responses)), {**_HEADER, **response_fields})
         except Rejected as error:
-            raise error_of_etcd(error.code, error.said) from error
+            raise error_of_etcd(error.code, error.etcd_message) from error
         except NoConnection as error:
             raise GatewayError(Outcome.UNREACHABLE, str(error)) from error
         except StreamFailed as error:

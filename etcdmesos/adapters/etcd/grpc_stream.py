@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import (
-    CUT,
+    CONNECTION_LOST,
     NOT_GRPC,
-    STREAM,
-    begin,
+    STREAM_ID,
     connect,
-    received,
-    whole_messages,
+    pop_complete_messages,
+    process_frames,
+    start_call,
 )
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
-from etcdmesos.adapters.http.client import Cancellation, notice_who_vanished, reason_of
+from etcdmesos.adapters.http.client import Cancellation, enable_keepalive, reason_of
 
 if TYPE_CHECKING:
     from h2.connection import H2Connection
@@ -52,7 +52,7 @@ def batches(
     request: bytes,
     *,
     first_within: float,
-    longest: int,
+    max_message_bytes: int,
     user_token: str,
     tls_identity: IdentityProvider | None,
     cancellation: Cancellation,
@@ -66,13 +66,15 @@ def batches(
         deadline: float | None = time.monotonic() + first_within
         with (
             connect(client_url, first_within, tls_identity) as connection,
-            cancellation.ends(connection),
+            cancellation.watching(connection),
         ):
-            notice_who_vanished(connection)  # also keeps firewalls from dropping an idle stream
-            reader = _Reader(connection, begin(connection, client_url, method, request, user_token))
+            enable_keepalive(connection)  # also keeps firewalls from dropping an idle stream
+            reader = _Reader(
+                connection, start_call(connection, client_url, method, request, user_token)
+            )
             while not cancellation.cancelled:
                 reader.wait(deadline)
-                batch, failure = reader.read(longest)
+                batch, failure = reader.read(max_message_bytes)
                 if batch:
                     deadline = None
                     yield batch
@@ -119,7 +121,7 @@ class _Reader:
             except StreamFailed as error:
                 failure = error
         try:
-            for message in whole_messages(self._data, max_message_bytes):
+            for message in pop_complete_messages(self._data, max_message_bytes):
                 batch.append(message)
         except StreamFailed as error:
             failure = error
@@ -132,7 +134,7 @@ class _Reader:
             while len(self._frames) < _BATCH_BYTES:
                 block = self._connection.recv(_BLOCK_BYTES)
                 if not block:
-                    raise StreamFailed(CUT)
+                    raise StreamFailed(CONNECTION_LOST)
                 self._frames += block
         except (BlockingIOError, ssl.SSLWantReadError):
             pass
@@ -170,13 +172,13 @@ class _Reader:
         del frames[:offset]
         self._unsent += self._http2.data_to_send()
         # h2 has not seen the DATA frames, so reopen the connection's and the stream's window here.
-        for stream in (0, STREAM) if consumed_bytes else ():
+        for stream in (0, STREAM_ID) if consumed_bytes else ():
             self._unsent += _FRAME.pack(
                 4 << 8 | _WINDOW_UPDATE, 0, stream
             ) + consumed_bytes.to_bytes(4)
 
     def _handle_control_frame(self, frame: bytes) -> None:
-        if received(self._http2, frame, self._data):
+        if process_frames(self._http2, frame, self._data):
             raise StreamFailed(_ENDED)
 
     def _send(self) -> None:

@@ -17,7 +17,7 @@ from functools import partial
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED, messages
+from etcdmesos.adapters.etcd.grpc_call import REFUSED, call_grpc
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
 from etcdmesos.etcd.errors import is_compacted
@@ -84,7 +84,7 @@ class Hasher:
             self.hash_at(data_hash.revision) if is_stale and data_hash.revision > 1 else data_hash
         )
 
-    def hash_like(self, other: DataHash) -> DataHash:
+    def hash_at_revision_of(self, other: DataHash) -> DataHash:
         """Return the hash at the revision of `other`, after a short wait if this member lags."""
         # For the compacted revision, 3.4 returns an error and 3.5 a stored hash.  So request the
         # newest revision instead.
@@ -164,14 +164,14 @@ class Hasher:
             self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **alarm_fields})
 
     def _call(self, method: str, request: Mapping[int, int | bytes]) -> Message:
-        response = self.with_token(partial(self._ask, method, encoded(request)))
+        response = self.with_token(partial(self._send, method, encoded(request)))
         if self.cluster_id not in ("", f"{_header(response).number(_CLUSTER_ID):016x}"):
             raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
         return response
 
-    def _ask(self, method: str, request: bytes, token: str) -> Message:
+    def _send(self, method: str, request: bytes, token: str) -> Message:
         try:
-            responses = messages(
+            responses = call_grpc(
                 self.client_url,
                 f"/etcdserverpb.{method}",
                 request,
@@ -265,7 +265,7 @@ def _hash_each_once(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash],
     for name, member in members.items():
         first = next(iter(hashes.values()), None)
         try:
-            hashes[name] = member.hash_at(0) if first is None else member.hash_like(first)
+            hashes[name] = member.hash_at(0) if first is None else member.hash_at_revision_of(first)
         except GatewayError as error:
             failures[name] = str(error)
     return hashes, failures

@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.http.client import BadAnswer, Limits, NotConnected, RequestFailed, request
+from etcdmesos.adapters.http.client import BadResponse, Limits, NotConnected, RequestFailed, request
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.untrusted_text import truncate_text
 
-ANSWER_BYTES_MAX = 8 * 1024 * 1024
+DEFAULT_MAX_RESPONSE_BYTES = 8 * 1024 * 1024
 
 
 class Outcome(enum.Enum):
@@ -64,16 +64,16 @@ class Deadline:
     """When the limit expires, by time.monotonic()."""
 
     @classmethod
-    def of(cls, seconds: float) -> Self:
+    def from_now(cls, seconds: float) -> Self:
         return cls(seconds, time.monotonic() + seconds)
 
     def limits(self) -> Limits:
         """Return the HTTP client's limits for the time that remains."""
-        return Limits(total=self.until - time.monotonic(), whole=self.seconds)
+        return Limits(total=self.until - time.monotonic(), reported_total=self.seconds)
 
 
 @frozen(kw_only=True)
-class Answer:
+class HttpResponse:
     """An HTTP response that was read completely."""
 
     status: int
@@ -95,7 +95,7 @@ def host_and_port(client_url: str) -> tuple[str, int]:
     return parts.hostname, port
 
 
-def ask(
+def send_request(
     client_url: str,
     path: str,
     deadline: Deadline,
@@ -103,8 +103,8 @@ def ask(
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
     tls_identity: IdentityProvider | None = None,
-    longest: int = ANSWER_BYTES_MAX,
-) -> Answer:
+    max_response_bytes: int = DEFAULT_MAX_RESPONSE_BYTES,
+) -> HttpResponse:
     """GET `path`, or POST `body` to it.  An https:// URL uses `tls_identity`.
 
     Raises BadUsage for an invalid URL, and GatewayError unless the whole response arrives.
@@ -121,8 +121,10 @@ def ask(
             body=body or b"",
             tls_identity=tls_identity,
         ) as response:
-            response_body = response.body(longest)
-            return Answer(status=response.status, headers=response.headers, body=response_body)
+            response_body = response.body(max_response_bytes)
+            return HttpResponse(
+                status=response.status, headers=response.headers, body=response_body
+            )
     except RequestFailed as error:
         raise GatewayError(_outcome(error), str(error)) from error
 
@@ -131,6 +133,6 @@ def _outcome(error: RequestFailed) -> Outcome:
     match error:
         case NotConnected():
             return Outcome.UNREACHABLE
-        case BadAnswer():
+        case BadResponse():
             return Outcome.NOT_ETCD
     return Outcome.UNKNOWN

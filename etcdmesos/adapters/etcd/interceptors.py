@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from etcdmesos.adapters.etcd.user import PAUSE_SECONDS
+from etcdmesos.adapters.etcd.user import LOGIN_PAUSE_SECONDS
 from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error, login_may_help
 
 WITH_LEADER = (("hasleader", "true"),)
@@ -42,7 +42,7 @@ def _with_metadata(details: Any, *metadata: tuple[str, str]) -> _CallDetails:
     )
 
 
-class Members(
+class FailoverChannel(
     grpc.UnaryUnaryClientInterceptor,  # type: ignore[misc]
     grpc.StreamStreamClientInterceptor,  # type: ignore[misc]
 ):
@@ -132,11 +132,11 @@ class Members(
 class WatchRefused(grpc.RpcError):  # type: ignore[misc]  # grpc ships no types
     """etcd has rejected a watch, possibly because of its token."""
 
-    def __init__(self, details: str, *, again: bool = False) -> None:
+    def __init__(self, details: str, *, retryable: bool = False) -> None:
         """`retryable` means that the token has been renewed, so another attempt may succeed."""
         super().__init__(details)
         self._details = details
-        self.again = again
+        self.retryable = retryable
 
     def code(self) -> grpc.StatusCode:
         """Return the same status code as any other denied call."""
@@ -147,7 +147,7 @@ class WatchRefused(grpc.RpcError):  # type: ignore[misc]  # grpc ships no types
         return self._details
 
 
-class Login(
+class LoginInterceptor(
     grpc.UnaryUnaryClientInterceptor,  # type: ignore[misc]
     grpc.UnaryStreamClientInterceptor,  # type: ignore[misc]
     grpc.StreamStreamClientInterceptor,  # type: ignore[misc]
@@ -181,7 +181,7 @@ class Login(
                 if not is_auth_disabled_error(error.details() or ""):
                     if is_access_denied(error.details() or ""):
                         self._login_error = error
-                        self._pause_until = time.monotonic() + PAUSE_SECONDS
+                        self._pause_until = time.monotonic() + LOGIN_PAUSE_SECONDS
                     raise
                 self._token = ""
 
@@ -195,7 +195,7 @@ class Login(
             if self._token == token:
                 self._token = ""
 
-    def _with(self, token: str, details: Any) -> _CallDetails:
+    def _with_token(self, token: str, details: Any) -> _CallDetails:
         return _with_metadata(details, *([("token", token)] if token else ()))
 
     def intercept_unary_unary(
@@ -203,13 +203,13 @@ class Login(
     ) -> Any:
         """Send a unary call with the token, and retry once after a login if that may help."""
         token = self._token
-        call = continuation(self._with(token, details), request)
+        call = continuation(self._with_token(token, details), request)
         if call.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
             self._forget(token)
         if call.code() is grpc.StatusCode.OK or not login_may_help(call.details() or "", token):
             return call
         self._renew_token(token)
-        return continuation(self._with(self._token, details), request)
+        return continuation(self._with_token(self._token, details), request)
 
     def intercept_unary_stream(
         self, continuation: Callable[[_CallDetails, Any], Any], details: Any, request: Any
@@ -239,13 +239,13 @@ class Login(
         """Yield a stream's responses.  If the token is rejected, log in and open it once more."""
         token = self._token
         try:
-            responses = open_stream(self._with(token, details))
+            responses = open_stream(self._with_token(token, details))
             first = next(responses, None)
         except grpc.RpcError as error:
             if not login_may_help(error.details() or "", token):
                 raise
             self._renew_token(token)
-            responses = open_stream(self._with(self._token, details))
+            responses = open_stream(self._with_token(self._token, details))
             first = next(responses, None)
         if first is not None:
             yield first
@@ -259,12 +259,12 @@ class Login(
         A stream cannot change its token.  So log in again, and end the stream with WatchRefused.
         """
         token = self._token
-        for response in open_stream(self._with(token, details)):
+        for response in open_stream(self._with_token(token, details)):
             if (
                 response.created
                 and response.canceled
                 and login_may_help(response.cancel_reason, token)
             ):
                 self._renew_token(token)
-                raise WatchRefused(response.cancel_reason, again=True)
+                raise WatchRefused(response.cancel_reason, retryable=True)
             yield response

@@ -30,34 +30,34 @@ from etcdmesos.backups.keys import (
 )
 from etcdmesos.etcd.paging import Page
 
-PATIENCE = 60.0
+RETRY_TIMEOUT_SECONDS = 60.0
 """How long the members are tried in turn.  This is longer than an election or a restart takes."""
-AGAIN = 0.2
+RETRY_PAUSE_SECONDS = 0.2
 _TOO_LARGE_ERROR = re.compile("too many operations|request is too large|larger than max")
 """The errors after which a smaller transaction may succeed."""
 _BUSY_ERROR = "too many requests"
 
 
-class Keys:
+class KeyClient:
     """Reads and writes a cluster's keys, from one thread.  All methods raise GatewayError."""
 
     def __init__(self, members: Sequence[Gateway]) -> None:
         # One value may be as large as the largest request that etcd is configured to accept.
-        self._members = deque(evolve(member, longest=sys.maxsize) for member in members)
+        self._members = deque(evolve(member, max_response_bytes=sys.maxsize) for member in members)
         self.too_large: set[bytes] = set()
         """The keys that were not restored, because etcd rejects values of their size."""
 
     def revision(self, prefix: bytes) -> int:
         """Return the cluster's revision, by a linearizable read that needs access only to
         `prefix`."""
-        response = self._ask("range", {"key": _base64(prefix), "count_only": True})
+        response = self._call_with_retries("range", {"key": _base64(prefix), "count_only": True})
         return int(response["header"]["revision"])
 
-    def exactly(self, key: bytes) -> list[Entry]:
+    def read_key(self, key: bytes) -> list[Entry]:
         """Return a list with `key`, or an empty list.  This needs no access to any other key."""
-        return _parse_entries(self._ask("range", {"key": _base64(key)}))
+        return _parse_entries(self._call_with_retries("range", {"key": _base64(key)}))
 
-    def below(self, prefix: bytes) -> Iterator[Entry]:
+    def read_prefix(self, prefix: bytes) -> Iterator[Entry]:
         """Yield the keys that begin with `prefix`, in key order.
 
         Each page is read after the previous one has been consumed, so their revisions may differ.
@@ -70,7 +70,7 @@ class Keys:
                 "limit": page.limit,
             }
             # A large page may have overloaded the member, so retry with a single key.
-            response = self._ask("range", request, retry={**request, "limit": 1})
+            response = self._call_with_retries("range", request, retry={**request, "limit": 1})
             entries = _parse_entries(response)
             yield from entries
             value_sizes = [(entry.key, len(entry.value)) for entry in entries]
@@ -78,7 +78,9 @@ class Keys:
 
     def granted_ttl(self, lease: int) -> int:
         """Return the seconds for which a renewal extends `lease`, or 0 if it no longer exists."""
-        return int(self._ask("lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0))
+        return int(
+            self._call_with_retries("lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0)
+        )
 
     def put_back(self, differences: Sequence[Difference]) -> list[Difference]:
         """Restore these keys in one transaction.  On a conflict or a size limit, retry in halves.
@@ -106,7 +108,7 @@ class Keys:
         """
         first = differences[0]
         is_single_key = len(differences) == 1
-        response = self._ask(
+        response = self._call_with_retries(
             "txn",
             {
                 "compare": [
@@ -132,7 +134,7 @@ class Keys:
         current = _parse_entries(response["responses"][0]["response_range"])
         return matches_backup(first.in_backup, current[0] if current else None)
 
-    def _ask(
+    def _call_with_retries(
         self, method: str, request: Mapping[str, Any], *, retry: Mapping[str, Any] | None = None
     ) -> dict[str, Any]:
         """Try the members in turn, and return the first response.
@@ -140,7 +142,7 @@ class Keys:
         After a failure, `retry` is sent instead of `request`.  Every request is safe to repeat,
         because a transaction never writes a key that has changed.
         """
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + RETRY_TIMEOUT_SECONDS
         while True:
             try:
                 return self._members[0].call(f"/v3/kv/{method}", request)
@@ -150,7 +152,7 @@ class Keys:
                     raise
             request = retry or request
             self._members.rotate(-1)
-            time.sleep(AGAIN)
+            time.sleep(RETRY_PAUSE_SECONDS)
 
 
 def _restore_operation(difference: Difference) -> dict[str, Any]:
@@ -184,7 +186,7 @@ def _base64(content: bytes) -> str:
 
 def put_back(
     backup: Iterable[Entry],
-    keys: Keys,
+    keys: KeyClient,
     options: KeyRestoreOptions,
     on_progress: Callable[[Progress], None],
     before_writing: Callable[[int], None] = lambda _: None,
@@ -201,17 +203,21 @@ def put_back(
     start_revision = keys.revision(options.prefix)
     if options.exact:
         backup = takewhile(lambda entry: entry.key == options.prefix, backup)
-    current_entries = keys.exactly(options.prefix) if options.exact else keys.below(options.prefix)
+    current_entries = (
+        keys.read_key(options.prefix) if options.exact else keys.read_prefix(options.prefix)
+    )
     differences = keys_to_write(backup, current_entries, options, progress, start_revision)
     first = list(islice(differences, 1))
     if first and not options.dry_run:
         before_writing(start_revision)
-    return write(chain(first, differences), keys, progress, on_progress, dry_run=options.dry_run)
+    return write_differences(
+        chain(first, differences), keys, progress, on_progress, dry_run=options.dry_run
+    )
 
 
-def write(
+def write_differences(
     differences: Iterable[Difference],
-    keys: Keys,
+    keys: KeyClient,
     progress: Progress,
     on_progress: Callable[[Progress], None],
     *,

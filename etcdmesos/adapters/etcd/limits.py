@@ -12,7 +12,7 @@ from contextlib import suppress
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import Rejected, messages
+from etcdmesos.adapters.etcd.grpc_call import Rejected, call_grpc
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed, encoded
 from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS
 
@@ -24,7 +24,7 @@ _EMPTY_COMPARISON = encoded({1: b""})
 
 
 @frozen
-class Limits:
+class LimitProber:
     """Measures the limits of the member at `client_url`.  `timeout` is in seconds per request."""
 
     client_url: str
@@ -57,17 +57,17 @@ class Limits:
 
     def _error_for(self, method: str, request: bytes, announced_length: int | None = None) -> str:
         """Send `request`, and return etcd's error, or "" if there is none.  Raises StreamFailed."""
-        responses = messages(
+        responses = call_grpc(
             self.client_url,
             f"/etcdserverpb.{method}",
             request,
             idle_seconds=self.timeout,
             seconds=self.timeout,
             tls_identity=self.tls_identity,
-            announced=announced_length,
+            announced_length=announced_length,
         )
         try:
             list(responses)
         except Rejected as error:
-            return error.said
+            return error.etcd_message
         return ""

@@ -17,14 +17,14 @@ from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMember
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
-from etcdmesos.adapters.etcd.finder import Finder, version_at
+from etcdmesos.adapters.etcd.finder import Finder, cluster_version_or_empty
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.without_login import fsyncs_told_to_all
+from etcdmesos.adapters.etcd.without_login import read_fsyncs
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     AllowWrites,
@@ -178,7 +178,9 @@ class EtcdAdapter(_MemberPort):
             case ListMembers():
                 gateway = self._gateway(command, self._change_timeout)
                 members = gateway.list_members()
-                return MembersListed(members=evolve(members, cluster_version=version_at(gateway)))
+                return MembersListed(
+                    members=evolve(members, cluster_version=cluster_version_or_empty(gateway))
+                )
             case FindOutsiders(client_urls=urls):
                 finder = Finder(
                     self._change_timeout, self._user, self._external_tls_identity, self._trial
@@ -197,13 +199,15 @@ class EtcdAdapter(_MemberPort):
             # This comes first, because a starved process is fast just after it has responded.
             delay = response_delay(command.client_url, timeout, gateway.tls_identity)
         health = gateway.probe()
-        fsyncs = self._read_fsyncs(command, Deadline.of(timeout)) if command.with_fsyncs else None
+        fsyncs = (
+            self._read_fsyncs(command, Deadline.from_now(timeout)) if command.with_fsyncs else None
+        )
         return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=delay)
 
     def _read_fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
         """Return the member's fsync metrics, or None on an error, which must not fail the probe."""
         try:
-            return fsyncs_told_to_all(command.client_url, deadline, self._tls_identity_for(command))
+            return read_fsyncs(command.client_url, deadline, self._tls_identity_for(command))
         except GatewayError:
             return None
 
@@ -226,9 +230,9 @@ class EtcdAdapter(_MemberPort):
                 if tls_identity is not None and not token:
                     # A certificate is enough for the proposal, but executors need a token for
                     # snapshots.  If this read is denied, the user logs in.
-                    anonymous.read_nothing()
+                    anonymous.check_read_access()
 
-            self._user.speaking(prove_as_user, anonymous.authenticate, timeout)
+            self._user.call_with_token(prove_as_user, anonymous.authenticate, timeout)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
@@ -374,6 +378,6 @@ class EtcdHashing(_MemberPort):
     def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
         if self._user is None:
             return call("")
-        return self._user.speaking(
+        return self._user.call_with_token(
             call, self._anonymous_gateway(member, seconds).authenticate, seconds
         )

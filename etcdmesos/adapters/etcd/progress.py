@@ -14,7 +14,7 @@ import grpc
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 
 # etcd3 must come from `client`, which replaces its messages before importing it.
-from etcdmesos.adapters.etcd.client import client_of_one, etcd3
+from etcdmesos.adapters.etcd.client import etcd3, member_client
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome
 
 NO_LEASE = 0
@@ -39,7 +39,7 @@ def prove_progress(
     the committed proposal.  It changes neither keys nor the revision, and needs no free space.
     `token` is a user's token, and `timeout` is in seconds.  Raises GatewayError or BadUsage.
     """
-    with client_of_one(client_url, timeout, tls_identity) as client:
+    with member_client(client_url, timeout, tls_identity) as client:
         if token:
             client.metadata = (("token", token),)
         try:

@@ -14,7 +14,7 @@ from types import TracebackType
 from typing import Self
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import messages
+from etcdmesos.adapters.etcd.grpc_call import call_grpc
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed
 from etcdmesos.adapters.etcd_files.snapshot_hash import HASH_BYTES
 from etcdmesos.errors import EtcdMesosError
@@ -50,7 +50,7 @@ class LiveSnapshot:
         """The size in bytes, including the hash.  It is known inside the `with`."""
         self.sha256 = ""
         """The hex SHA-256 of all bytes, including the hash.  It is known after the iteration."""
-        self._messages = messages(
+        self._messages = call_grpc(
             client_url,
             METHOD,
             b"",

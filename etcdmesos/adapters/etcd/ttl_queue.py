@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping, Sequence
 
 from etcdmesos.backups.changes import Revision, Ttl
 
-MOST_WAITING = 200_000
+MAX_WAITING_PUTS = 200_000
 """While this many puts wait, the TTLs of further puts stay unknown."""
-BATCH = 100
+LEASES_PER_BATCH = 100
 
 
 class TtlQueue:
@@ -33,7 +33,7 @@ class TtlQueue:
         """Queue the leases of `revision` that have no TTL yet."""
         with self._changed:
             for lease, ttl in revision.leases:
-                if not ttl and self._count < MOST_WAITING:
+                if not ttl and self._count < MAX_WAITING_PUTS:
                     self._waiting.setdefault(lease, []).append(revision.number)
                     self._count += 1
             self._changed.notify_all()
@@ -43,7 +43,9 @@ class TtlQueue:
         with self._changed:
             return min((revisions[0] for revisions in self._waiting.values()), default=0)
 
-    def ask(self, request: Callable[[Sequence[int]], Mapping[int, int]], seconds: float) -> int:
+    def fetch_batch(
+        self, request: Callable[[Sequence[int]], Mapping[int, int]], seconds: float
+    ) -> int:
         """Wait up to `seconds` for leases, request one batch, and return how many TTLs arrived.
 
         `request` returns 0 for a lease that is gone.  A lease that it omits stays in the queue.
@@ -51,7 +53,7 @@ class TtlQueue:
         with self._changed:
             if not self._changed.wait_for(lambda: self._waiting, seconds):
                 return 0
-            batch = itertools.islice(self._waiting.items(), BATCH)
+            batch = itertools.islice(self._waiting.items(), LEASES_PER_BATCH)
             requested = {lease: tuple(revisions) for lease, revisions in batch}
             for lease in requested:
                 self._waiting.move_to_end(lease)

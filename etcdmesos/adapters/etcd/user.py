@@ -36,7 +36,7 @@ TOKEN_SECONDS = 240.0
 
 Commands to executors contain the token, so it must expire soon.
 """
-PAUSE_SECONDS = 5.0
+LOGIN_PAUSE_SECONDS = 5.0
 """The pause after etcd has rejected the credentials, because each login costs it a slow hash."""
 
 
@@ -74,18 +74,20 @@ class EtcdUser:
         """The current token, or "" if authentication is disabled or no login was needed yet."""
         return self._token
 
-    def meets(self, cluster_id: str) -> None:
+    def drop_token_unless_from(self, cluster_id: str) -> None:
         """Drop the token if a cluster other than `cluster_id` issued it, as before a reseed."""
         if self._cluster_id != cluster_id:
             self._token = ""
 
-    def is_refused(self, token: str, error: str) -> None:
+    def note_rejection(self, token: str, error: str) -> None:
         """Make the next call log in again, if `error` says that a member does not know `token`."""
-        pause_is_over = time.monotonic() >= self._token_issued_at + PAUSE_SECONDS
+        pause_is_over = time.monotonic() >= self._token_issued_at + LOGIN_PAUSE_SECONDS
         if token == self._token and pause_is_over and login_may_help(error, token):
             self._token_rejected = True
 
-    def speaking(self, call: Callable[[str], T], authenticate: Authenticate, seconds: float) -> T:
+    def call_with_token(
+        self, call: Callable[[str], T], authenticate: Authenticate, seconds: float
+    ) -> T:
         """Return `call(token)`.  If access is denied, log in within `seconds` and retry once.
 
         Raises whatever `call` and `authenticate` raise, including GatewayError.
@@ -156,7 +158,7 @@ class EtcdUser:
                 )
                 self._token = ""
                 self._login_error = login_error
-                self._pause_until = time.monotonic() + PAUSE_SECONDS
+                self._pause_until = time.monotonic() + LOGIN_PAUSE_SECONDS
                 login.set_exception(login_error)
             else:
                 login.set_exception(error)

@@ -19,7 +19,7 @@ from etcdmesos.adapters.etcd.grpc_stream import batches
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
+from etcdmesos.adapters.etcd.watch_messages import DecodedRevision, WatchDecoder, watch_request
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
@@ -66,7 +66,7 @@ class Watch:
     ) -> None:
         """Start the watch without blocking."""
         self._client_url = client_url
-        self._decoder = Answers(cluster_id)
+        self._decoder = WatchDecoder(cluster_id)
         self._tls_identity = tls_identity
         self._on_revisions = on_revisions
         self._ttls = ttls
@@ -93,13 +93,13 @@ class Watch:
         This needs no quorum.  Raises RevisionCompacted if the next revision is unavailable, and
         another EtcdMesosError if the stream or the member has failed.  The watch is then unusable.
         """
-        deadline = Deadline.of(LOOK_SECONDS)
+        deadline = Deadline.from_now(LOOK_SECONDS)
         if not self._started.wait(LOOK_SECONDS):
             raise WatchFailed(f"the watch did not start within {LOOK_SECONDS:g} s")
         self._raise_failure()
         assert self._member is not None
         try:
-            revision, users = self._member.look(deadline)
+            revision, users = self._member.read_state(deadline)
         except GatewayError:
             self._ended.wait(_LAST_REVISIONS_SECONDS)
             self._raise_failure()
@@ -158,7 +158,7 @@ class Watch:
         responses, stream = member.with_token(self._open_stream, _START_SECONDS)
         with contextlib.closing(stream):
             if self._ttls is not None:
-                fetch_ttls = partial(member.ask_for_ttls, self._ttls)
+                fetch_ttls = partial(member.serve_ttl_queue, self._ttls)
                 threading.Thread(target=fetch_ttls, name="etcd-leases", daemon=True).start()
             self._member = member
             self._started.set()
@@ -172,9 +172,9 @@ class Watch:
         stream = batches(
             self._client_url,
             "/etcdserverpb.Watch/Watch",
-            request_from(self._after),
+            watch_request(self._after),
             first_within=_START_SECONDS,
-            longest=MESSAGE_BYTES_MAX,
+            max_message_bytes=MESSAGE_BYTES_MAX,
             user_token=token,
             tls_identity=self._tls_identity,
             cancellation=self._closing,
@@ -205,7 +205,7 @@ class Watch:
                     self._on_revisions(revisions)
             self._last_revision += len(revisions)
 
-    def _consecutive_revisions(self, responses: Sequence[bytes]) -> Iterator[Received]:
+    def _consecutive_revisions(self, responses: Sequence[bytes]) -> Iterator[DecodedRevision]:
         """Yield the new revisions in `responses`.  Raises RevisionCompacted at a gap.
 
         etcd never splits a revision between responses.

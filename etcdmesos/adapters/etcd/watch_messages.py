@@ -12,7 +12,7 @@ from etcdmesos.backups.changes import Change, RevisionCompacted
 
 OTHER_CLUSTER = "another cluster answers at this address"
 
-Received = tuple[int, list[Change], set[int]]
+DecodedRevision = tuple[int, list[Change], set[int]]
 """A revision's number, its changes, and the unsigned IDs of its leases."""
 
 # Fields of etcd's messages (rpc.proto, kv.proto).
@@ -21,19 +21,19 @@ _HEADER, _CLUSTER_ID, _CANCELED, _COMPACT_REVISION, _CANCEL_REASON, _EVENTS = 1,
 _IS_DELETE, _ENTRY, _MOD_REVISION, _LEASE = 1, 2, 3, 6
 
 
-def request_from(revision: int) -> bytes:
+def watch_request(revision: int) -> bytes:
     """Encode a WatchRequest for all keys, starting at `revision`."""
     return encoded({_CREATE: encoded({_KEY: b"\0", _RANGE_END: b"\0", _START_REVISION: revision})})
 
 
-class Answers:
+class WatchDecoder:
     """Decodes the WatchResponses of one cluster."""
 
     def __init__(self, cluster_id: str) -> None:
         self._header_start = encoded({_CLUSTER_ID: int(cluster_id, 16)})
         """The first bytes of every header: etcd writes fields in the order of their numbers."""
 
-    def revisions(self, message: bytes) -> list[Received]:
+    def revisions(self, message: bytes) -> list[DecodedRevision]:
         """Decode a WatchResponse, and group its events by revision.
 
         Raises RevisionCompacted, GatewayError and StreamFailed.
@@ -46,7 +46,7 @@ class Answers:
         if response.number(_CANCELED):
             reason = response.text(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
             raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
-        revisions: list[Received] = []
+        revisions: list[DecodedRevision] = []
         for event in map(Message, response.texts(_EVENTS)):
             raw_entry = event.text(_ENTRY)
             entry = Message(raw_entry)

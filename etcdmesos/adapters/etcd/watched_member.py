@@ -18,11 +18,11 @@ from cryptography import x509
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd import etcdrpc
-from etcdmesos.adapters.etcd.client import client_of_one
+from etcdmesos.adapters.etcd.client import member_client
 from etcdmesos.adapters.etcd.gateway import FUTURE_REVISION
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, ask
-from etcdmesos.adapters.etcd.ttl_queue import BATCH, TtlQueue
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, send_request
+from etcdmesos.adapters.etcd.ttl_queue import LEASES_PER_BATCH, TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
 from etcdmesos.backups.changes import Users
@@ -55,7 +55,7 @@ class WatchedMember:
         self._cluster_id = int(cluster_id, 16)
         self._user = user
         self._tls_identity = tls_identity
-        self._client = client_of_one(client_url, LEASE_SECONDS, tls_identity)
+        self._client = member_client(client_url, LEASE_SECONDS, tls_identity)
         self._has_metrics = False
         self._may_be_root = tls_identity is not None and _has_common_name(
             tls_identity().certificate
@@ -85,9 +85,9 @@ class WatchedMember:
         if self._user is None:
             return call("")
         anonymous = GrpcGateway(self._client_url, seconds, None, self._tls_identity)
-        return self._user.speaking(call, anonymous.authenticate, seconds)
+        return self._user.call_with_token(call, anonymous.authenticate, seconds)
 
-    def look(self, deadline: Deadline) -> tuple[int, Users]:
+    def read_state(self, deadline: Deadline) -> tuple[int, Users]:
         """Return the member's revision and its authentication state.  Raises GatewayError.
 
         This uses no token, because a login needs a quorum.
@@ -128,7 +128,7 @@ class WatchedMember:
         With --listen-client-http-urls, the client URL has no /metrics.
         """
         try:
-            metrics = ask(
+            metrics = send_request(
                 self._client_url, "/metrics", deadline, tls_identity=self._tls_identity
             ).body
         except GatewayError as error:
@@ -169,10 +169,10 @@ class WatchedMember:
                 raise
         return False
 
-    def ask_for_ttls(self, queue: TtlQueue) -> None:
+    def serve_ttl_queue(self, queue: TtlQueue) -> None:
         """Fetch the TTLs that `queue` waits for, until this client is closed."""
         while not self._closed.is_set():
-            if 0 < queue.ask(self._lease_ttls, _RETRY_SECONDS) < BATCH:
+            if 0 < queue.fetch_batch(self._lease_ttls, _RETRY_SECONDS) < LEASES_PER_BATCH:
                 self._closed.wait(_PAUSE_SECONDS)
 
     def _lease_ttls(self, leases: Sequence[int]) -> dict[int, int]:

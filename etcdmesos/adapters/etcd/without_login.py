@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, ask
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, send_request
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import (
     UNKNOWN_MEMBER_ID,
@@ -68,12 +68,12 @@ def health_without_login(
         variables = _read_debug_vars(client_url, deadline, tls_identity)
         raft = variables["raft.status"]
         # The member is alive, so allow it more time.  It must not seem dead because it is slow.
-        deadline = Deadline.of(deadline.seconds)
-        listing = members_at(
+        deadline = Deadline.from_now(deadline.seconds)
+        listing = members_at_peer_url(
             _option_values(variables["cmdline"], _PEER_URLS)[0], deadline, tls_identity
         )
         metrics, version = _parse_metrics(
-            ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+            send_request(client_url, "/metrics", deadline, tls_identity=tls_identity).body
         )
         member_id, leader = _padded_id(raft["id"]), _padded_id(raft["lead"])
         defragmenting = metrics.get("etcd_disk_defrag_inflight", 0) == 1
@@ -99,7 +99,7 @@ def health_without_login(
         raise access_error from error
 
 
-def list_told_to_all(
+def member_list_without_login(
     client_url: str,
     deadline: Deadline,
     access_error: GatewayError,
@@ -113,7 +113,7 @@ def list_told_to_all(
         [peer_url, *_] = _option_values(
             _read_debug_vars(client_url, deadline, tls_identity)["cmdline"], _PEER_URLS
         )
-        listing = members_at(peer_url, deadline, tls_identity)
+        listing = members_at_peer_url(peer_url, deadline, tls_identity)
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError) as error:
         raise access_error from error
     return MemberList(
@@ -121,7 +121,7 @@ def list_told_to_all(
     )
 
 
-def voter_told_to_all(
+def own_entry_without_login(
     client_url: str,
     deadline: Deadline,
     access_error: GatewayError,
@@ -134,7 +134,7 @@ def voter_told_to_all(
     try:
         # An empty transaction needs no user, and a learner rejects it.
         headers = {"Content-Type": "application/json"}
-        response = ask(
+        response = send_request(
             client_url,
             "/v3/kv/txn",
             deadline,
@@ -159,7 +159,7 @@ def voter_told_to_all(
     )
 
 
-def keys_told_to_all(
+def key_count_without_login(
     client_url: str,
     deadline: Deadline,
     access_error: GatewayError,
@@ -171,28 +171,28 @@ def keys_told_to_all(
     """
     try:
         metrics, _ = _parse_metrics(
-            ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+            send_request(client_url, "/metrics", deadline, tls_identity=tls_identity).body
         )
         return metrics["etcd_debugging_mvcc_keys_total"]
     except (GatewayError, ValueError, KeyError) as error:
         raise access_error from error
 
 
-def quota_told_to_all(
+def read_quota(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> int:
     """Return the database quota in bytes, or 0 if /metrics lacks it.  Raises GatewayError."""
     metrics, _ = _parse_metrics(
-        ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+        send_request(client_url, "/metrics", deadline, tls_identity=tls_identity).body
     )
     return metrics.get("etcd_server_quota_backend_bytes", 0)
 
 
-def v2_told_to_all(
+def read_v2_usage(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> V2Api:
     """Return whether the member's v2 API is off, empty or in use.  Raises GatewayError."""
-    response = ask(client_url, "/v2/keys/", deadline, tls_identity=tls_identity)
+    response = send_request(client_url, "/v2/keys/", deadline, tls_identity=tls_identity)
     if response.status == 404:
         return V2Api.OFF
     if response.status in (401, 403):
@@ -203,7 +203,7 @@ def v2_told_to_all(
         raise GatewayError(Outcome.NOT_ETCD, f"/v2/keys: HTTP status {response.status}") from error
 
 
-def fsyncs_told_to_all(
+def read_fsyncs(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> Fsyncs:
     """Return the count and total time of the WAL fsyncs since etcd started.
@@ -211,14 +211,16 @@ def fsyncs_told_to_all(
     Raises GatewayError.
     """
     totals = dict(
-        _FSYNCS.findall(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
+        _FSYNCS.findall(
+            send_request(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+        )
     )
     if totals.keys() != {b"sum", b"count"}:
         raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
     return Fsyncs(count=int(float(totals[b"count"])), seconds=float(totals[b"sum"]))
 
 
-def options_told_to_all(
+def read_command_line_options(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> Mapping[str, str]:
     """Return the options on the member's command line, by name without the leading dashes.
@@ -230,14 +232,14 @@ def options_told_to_all(
     return {name: value or "true" for name, value in pairs}
 
 
-def members_at(
+def members_at_peer_url(
     peer_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> MemberList:
     """Read a member's local member list from its peer URL.  This needs no quorum.
 
     Raises GatewayError, BadUsage, and ValueError if the server is not etcd.
     """
-    response = ask(peer_url, "/members", deadline, tls_identity=tls_identity)
+    response = send_request(peer_url, "/members", deadline, tls_identity=tls_identity)
     if response.status != 200:
         raise ValueError(f"answered {response.status}")
     try:
@@ -256,7 +258,9 @@ def _alarms(
     """Return the cluster's first alarm, without its member; or None if the database is blocked."""
     try:
         # A serializable check needs no quorum.
-        response = ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity)
+        response = send_request(
+            client_url, "/health?serializable=true", deadline, tls_identity=tls_identity
+        )
     except GatewayError:
         if time.monotonic() < deadline.until:
             raise
@@ -269,7 +273,7 @@ def _read_debug_vars(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
 ) -> Mapping[str, Any]:
     variables: Mapping[str, Any] = json.loads(
-        ask(client_url, "/debug/vars", deadline, tls_identity=tls_identity).body
+        send_request(client_url, "/debug/vars", deadline, tls_identity=tls_identity).body
     )
     return variables
 

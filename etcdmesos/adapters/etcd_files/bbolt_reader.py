@@ -59,9 +59,9 @@ class Reader:
 
     def entries(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Return the names and values in `bucket`, sorted by name."""
-        return ((name, value) for name, value, _ in self.placed_entries(bucket))
+        return ((name, value) for name, value, _ in self.entries_with_offsets(bucket))
 
-    def placed_entries(self, bucket: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+    def entries_with_offsets(self, bucket: bytes) -> Iterator[tuple[bytes, bytes, int]]:
         """Yield each name and value in `bucket`, with the value's offset in the file."""
         previous_name = b""
         for offset, leaf in self.leaves(bucket):

@@ -59,7 +59,7 @@ def live_entries(
 
     def changes() -> Iterator[tuple[bytes, bytes, int, int]]:
         end = buckets.first_name(revision + 1)
-        for name, value, offset in reader.placed_entries(buckets.KEYS):
+        for name, value, offset in reader.entries_with_offsets(buckets.KEYS):
             if name >= end:
                 return
             if (key := key_in(value)).startswith(prefix):

@@ -216,7 +216,7 @@ def _write_with_history(
             raise MissingRevision(revision + 1)
         writer.add_bucket(buckets.KEYS, keys)
         writer.add_entries(buckets.LEASES, leases.entries())
-        guessed = leases.guessed()
+        guessed = leases.guessed_ttls()
     meta = dict(source.entries(buckets.META))
     if newest_entry < facts.compacted == revision:
         # The compaction has deleted all it had to.  etcd 3.4 takes its revision from this mark.
@@ -259,13 +259,13 @@ class _Leases:
     def __init__(self, table: sqlite3.Connection, source: Reader) -> None:
         self._table = table
         self._unflushed_ttls: dict[int, int] = {}
-        self.doubtful_keys: dict[int, int] = {}
+        self.keys_with_unknown_ttl: dict[int, int] = {}
         """The lease of each key that was last put with an unknown TTL, by the key's hash."""
         self._unknown: set[int] = set()
         """The leases whose TTL was unknown at their last put."""
         table.executemany("INSERT INTO leases VALUES (?, ?)", source.entries(buckets.LEASES))
 
-    def follow(self, changes: Iterable[Change], ttls: Mapping[int, int]) -> None:
+    def apply_revision(self, changes: Iterable[Change], ttls: Mapping[int, int]) -> None:
         """Record the TTLs of a revision's leases, and track which keys have an unknown TTL (0)."""
         for lease, ttl in ttls.items():
             if ttl:
@@ -273,24 +273,24 @@ class _Leases:
                 self._add(lease, ttl)
         all_ttls_known = all(ttls.values())
         # Skip decoding the changes if no TTL is unknown, which is the usual case.
-        for _, entry in changes if self.doubtful_keys or not all_ttls_known else ():
+        for _, entry in changes if self.keys_with_unknown_ttl or not all_ttls_known else ():
             key = key_in(entry)
-            self.doubtful_keys.pop(hash(key), None)
+            self.keys_with_unknown_ttl.pop(hash(key), None)
             if not all_ttls_known and ttls.get(lease := entry_in(entry).lease) == 0:
                 self.add_unknown(key, lease)
 
     def add_unknown(self, key: bytes, lease: int) -> None:
-        self.doubtful_keys[hash(key)] = lease
+        self.keys_with_unknown_ttl[hash(key)] = lease
         self._unknown.add(lease)
         self._add(lease, 0)
 
-    def guessed(self) -> dict[int, int]:
+    def guessed_ttls(self) -> dict[int, int]:
         """Return the TTL assumed for each lease that still has keys but no known TTL.
 
         A former TTL is a guess too, because the ID may have been granted again.
         """
         self._flush()
-        leases = self._unknown.intersection(self.doubtful_keys.values())
+        leases = self._unknown.intersection(self.keys_with_unknown_ttl.values())
         return {lease: self.stored_ttl(lease) for lease in sorted(leases)}
 
     def stored_ttl(self, lease: int) -> int:
@@ -348,8 +348,8 @@ class _Log:
             for position, (deleted, entry) in enumerate(changes):
                 name = pack(number, separator, position)
                 yield name + buckets.DELETED if deleted else name, entry
-            if leases or self._leases.doubtful_keys:
-                self._leases.follow(changes, dict(leases))
+            if leases or self._leases.keys_with_unknown_ttl:
+                self._leases.apply_revision(changes, dict(leases))
             self.revision = number
             if number == until:
                 return

@@ -21,7 +21,7 @@ class SnapshotHash:
         self._body_hash = hashlib.sha256()
         self._tail = b""
 
-    def take(self, block: bytes) -> None:
+    def update(self, block: bytes) -> None:
         """Add the snapshot's next block."""
         self.size += len(block)
         # Keep the last HASH_BYTES out of the body's hash, because they may be the trailing hash.
@@ -33,7 +33,7 @@ class SnapshotHash:
             self._tail = (self._tail + block)[-HASH_BYTES:]
 
     @property
-    def sound(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether the bytes so far end with the hash of everything before it."""
         return self.size > HASH_BYTES and self._tail == self._body_hash.digest()
 

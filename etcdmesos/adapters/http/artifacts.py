@@ -39,7 +39,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from etcdmesos.adapters.http.connection import Patience
+from etcdmesos.adapters.http.connection import ClientTimeouts
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracketed
@@ -52,7 +52,7 @@ _CHUNK_BYTES = 1024 * 1024
 """Measured: 3 clients x 27 MB in 0.09 s, where starlette's FileResponse (64 KiB) takes 0.29 s."""
 _COPY_BYTES = 4 * 1024 * 1024
 """Large, because each step of a copy may wait 5 ms for Python's global lock during imports."""
-_FETCHER_TIMEOUTS = Patience(request=10.0, stall=60.0)
+_FETCHER_TIMEOUTS = ClientTimeouts(request=10.0, stall=60.0)
 """These are generous, because an aborted fetch fails a member, and agents may be distant or
 busy."""
 
@@ -88,9 +88,9 @@ class ArtifactServer:
         """
         self._advertised_port = advertised_port
         self._artifacts = _copy_artifacts(files)
-        route = Route("/{path:path}", self._answer, methods=["GET", "HEAD"])
+        route = Route("/{path:path}", self._handle_download, methods=["GET", "HEAD"])
         app = Starlette(routes=[*routes, route])
-        self._server = HttpServer(app, host, port, patience=_FETCHER_TIMEOUTS, optional_tls=tls)
+        self._server = HttpServer(app, host, port, timeouts=_FETCHER_TIMEOUTS, optional_tls=tls)
 
     @property
     def port(self) -> int:
@@ -119,7 +119,7 @@ class ArtifactServer:
         """Return the base URL at which agents reach this server."""
         return f"http://{bracketed(advertised_host)}:{self._advertised_port or self.port}"
 
-    async def _answer(self, request: Request) -> Response:
+    async def _handle_download(self, request: Request) -> Response:
         sha256, _, name = request.path_params["path"].partition("/")
         artifact = self._artifacts.get(name)
         if artifact is None or artifact.sha256 != sha256:
@@ -215,7 +215,7 @@ def _error_text(error: OSError) -> str:
 
 KEY_BYTES = 32
 
-Reading = Callable[[], AbstractContextManager[Iterator[bytes]]]
+SnapshotOpener = Callable[[], AbstractContextManager[Iterator[bytes]]]
 """Opens a snapshot to be read once, from its first byte to its last.  Raises EtcdMesosError."""
 
 
@@ -223,7 +223,7 @@ Reading = Callable[[], AbstractContextManager[Iterator[bytes]]]
 class _Download:
     key: str
     until: float
-    read: Reading
+    read: SnapshotOpener
 
 
 class Relay:
@@ -244,9 +244,9 @@ class Relay:
 
     @property
     def route(self) -> Route:
-        return Route("/restore/{key}", self._answer, methods=["GET"])
+        return Route("/restore/{key}", self._handle_download, methods=["GET"])
 
-    def lend(self, read: Reading, *, seconds: float) -> str:
+    def publish(self, read: SnapshotOpener, *, seconds: float) -> str:
         """Return a secret path that serves the snapshot for `seconds`.  Earlier paths expire."""
         key = secrets.token_urlsafe(KEY_BYTES)
         download = _Download(key=key, until=time.monotonic() + seconds, read=read)
@@ -254,7 +254,7 @@ class Relay:
             self._download = download
         return f"/restore/{key}"
 
-    def end(self) -> None:
+    def revoke(self) -> None:
         """Invalidate the current path, and stop a download that is in progress."""
         with self._lock:
             self._download = None
@@ -280,7 +280,7 @@ class Relay:
             if self._download is download:
                 self._download = None
 
-    async def _answer(self, request: Request) -> Response:
+    async def _handle_download(self, request: Request) -> Response:
         with self._lock:
             download = self._download
         requested_key = str(request.path_params["key"]).encode()

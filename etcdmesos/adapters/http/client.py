@@ -23,7 +23,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, of_this_machine
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, system_tls_context
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.pool import Connection, Pool
 from etcdmesos.errors import EtcdMesosError
@@ -55,7 +55,7 @@ class NotConnected(RequestFailed):
     """There was no connection, so the request was certainly not executed."""
 
 
-class BadAnswer(RequestFailed):
+class BadResponse(RequestFailed):
     """The response is not HTTP, or is too long."""
 
 
@@ -68,7 +68,7 @@ class Limits:
 
     idle: float = math.inf
     total: float
-    whole: float = 0.0
+    reported_total: float = 0.0
     """The timeout that error messages report, if `total` is only the remainder of it."""
 
 
@@ -89,7 +89,7 @@ class Cancellation:
                     connection.shutdown(socket.SHUT_RDWR)
 
     @contextlib.contextmanager
-    def ends(self, connection: socket.socket) -> Iterator[None]:
+    def watching(self, connection: socket.socket) -> Iterator[None]:
         """Let `cancel` shut down `connection` for the duration of the `with`."""
         with self._lock:
             self._connections.add(connection)
@@ -118,13 +118,13 @@ class Response:
             if self._response.length:
                 raise http.client.IncompleteRead(b"", self._response.length)
 
-    def body(self, most: int) -> bytes:
+    def body(self, max_bytes: int) -> bytes:
         """Read the whole body.  Raises RequestFailed if it is incomplete or exceeds `max_bytes`."""
         body = bytearray()
         for block in self.blocks():
             body += block
-            if len(body) > most:
-                raise BadAnswer(f"the response is longer than {most} bytes")
+            if len(body) > max_bytes:
+                raise BadResponse(f"the response is longer than {max_bytes} bytes")
         return bytes(body)
 
     def excerpt(self) -> str:
@@ -137,7 +137,7 @@ class Response:
                     break
         return one_line(start)
 
-    def told(self) -> str:
+    def summary(self) -> str:
         """Return the status and an excerpt of the body, for an error message."""
         return ": ".join(filter(None, (str(self.status), self.excerpt())))
 
@@ -267,16 +267,16 @@ class _Deadline:
         self._until = time.monotonic() + limits.total
         self.cancellation = cancellation
 
-    def next_wait(self) -> float:
+    def next_timeout(self) -> float:
         """Return the next socket operation's timeout.  Raises OSError if expired or cancelled."""
-        self.check()
+        self.raise_if_cancelled()
         remaining = self._until - time.monotonic()
         # A time-out of 0 would make a socket a non-blocking one.
         if remaining <= 0:
             raise TimeoutError
         return min(remaining, self._limits.idle)
 
-    def check(self) -> None:
+    def raise_if_cancelled(self) -> None:
         """Raise ConnectionAbortedError if the request was cancelled."""
         if self.cancellation.cancelled:
             raise ConnectionAbortedError
@@ -285,11 +285,13 @@ class _Deadline:
         """Move the deadline to at most `seconds` from now."""
         self._until = min(self._until, time.monotonic() + seconds)
 
-    def missed(self) -> str:
+    def timeout_suffix(self) -> str:
         """Return the end of an error message, which says whether `idle` or `total` expired."""
         if time.monotonic() < self._until:
             return f": no data was transferred for {self._limits.idle:g} s"
-        return f" within {self._limits.whole or max(0.1, round(self._limits.total, 1)):g} s"
+        return (
+            f" within {self._limits.reported_total or max(0.1, round(self._limits.total, 1)):g} s"
+        )
 
 
 class _TimedSocket(io.RawIOBase):
@@ -302,7 +304,7 @@ class _TimedSocket(io.RawIOBase):
         """Whether the server has closed its side of the connection."""
 
     def sendall(self, data: bytes) -> None:
-        self._connection.settimeout(self._deadline.next_wait())
+        self._connection.settimeout(self._deadline.next_timeout())
         self._connection.sendall(data)
 
     def makefile(self, _mode: str) -> io.BufferedReader:
@@ -312,11 +314,11 @@ class _TimedSocket(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        self._connection.settimeout(self._deadline.next_wait())
+        self._connection.settimeout(self._deadline.next_timeout())
         count = self._connection.recv_into(buffer)
         if not count:
             # A cancellation also looks like the end of the stream, so tell them apart.
-            self._deadline.check()
+            self._deadline.raise_if_cancelled()
             self.ended = True
         return count
 
@@ -362,7 +364,7 @@ def _send_body(
             client.send(block)
         except TimeoutError as error:
             raise RequestFailed(
-                f"the request could not be sent completely{deadline.missed()}"
+                f"the request could not be sent completely{deadline.timeout_suffix()}"
             ) from error
         except OSError as error:
             deadline.shorten(_EARLY_RESPONSE_SECONDS)
@@ -389,7 +391,7 @@ def _connected(
                 _open_tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
             if target.scheme == "https":
                 identity = _load_identity(tls_identity) if tls_identity is not None else None
-                context = identity.context if identity else of_this_machine()
+                context = identity.context if identity else system_tls_context()
                 server_name = identity.server_name if identity else ""
                 connection = opened.enter_context(
                     context.wrap_socket(
@@ -398,8 +400,8 @@ def _connected(
                         do_handshake_on_connect=False,
                     )
                 )
-                opened.enter_context(deadline.cancellation.ends(connection))
-                connection.settimeout(deadline.next_wait())
+                opened.enter_context(deadline.cancellation.watching(connection))
+                connection.settimeout(deadline.next_timeout())
                 connection.do_handshake()
         yield connection
 
@@ -432,25 +434,25 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
         range(len(addresses), 0, -1), addresses, strict=True
     ):
         with socket.socket(family, kind, protocol) as connection:
-            with deadline.cancellation.ends(connection):
+            with deadline.cancellation.watching(connection):
                 try:
-                    timeout = deadline.next_wait()
+                    timeout = deadline.next_timeout()
                     connection.settimeout(
                         timeout if untried == 1 else min(timeout / untried, _PER_ADDRESS_SECONDS)
                     )
                     connection.connect(address)
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    notice_who_vanished(connection)
+                    enable_keepalive(connection)
                 except OSError as error:
                     failure = error
                     continue
-                host_names.was_at(host, port, address)
+                host_names.remember_working_address(host, port, address)
                 yield connection
                 return
     raise failure
 
 
-def notice_who_vanished(connection: socket.socket) -> None:
+def enable_keepalive(connection: socket.socket) -> None:
     """Detect a dead peer with TCP keepalives.
 
     A machine that loses power closes no connection, and some responses take half an hour.
@@ -514,9 +516,9 @@ def _request_error(
     if deadline.cancellation.cancelled:
         return error_class("cancelled")
     if isinstance(error, TimeoutError):
-        return error_class(timeout_message + deadline.missed())
+        return error_class(timeout_message + deadline.timeout_suffix())
     if isinstance(error, ConnectionResetError | BrokenPipeError | http.client.IncompleteRead):
         return error_class("the connection was cut before the answer was complete")
     if isinstance(error, OSError):
         return error_class(reason_of(error))
-    return BadAnswer("the response is not HTTP")
+    return BadResponse("the response is not HTTP")

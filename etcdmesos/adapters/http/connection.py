@@ -23,12 +23,12 @@ from etcdmesos.loggers import get_logger
 
 log = get_logger(__name__)
 
-MOST_CONNECTIONS = 256
+MAX_CONNECTIONS = 256
 """The limit for one port.
 
 Two full ports leave half of the 1024 file descriptors that a process has by default.
 """
-EXHAUSTED = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """The errors of accept() when there is no descriptor or memory for a new connection."""
 SSLProtocol.max_size = 32 * 1024
 """The size of the buffer that every TLS connection allocates at once.
@@ -38,35 +38,35 @@ record has 16 KiB.
 """
 LONG_REQUEST = "etcdmesos.long_request"
 """An application sets this key in a request's scope to read a long body under its own limits."""
-SAID_SECONDS = 60.0
+WARNING_INTERVAL_SECONDS = 60.0
 
 
 @frozen(kw_only=True)
-class Patience:
+class ClientTimeouts:
     """How long a server waits for a client, in seconds."""
 
     request: float
     """The time to send a whole request, counted from the connection or the previous response."""
     stall: float
     """How long a client may read nothing of a response."""
-    spares_answers: bool = True
+    protects_responses: bool = True
     """Whether a response in progress is safe from being aborted to make room for a new client.
 
     A download would have to start over, whereas an event stream just resumes.
     """
 
 
-class Door(socket.socket):
+class LimitedListener(socket.socket):
     """A listening socket that limits the number of its clients.  It runs in the server's loop."""
 
-    _said_at: ClassVar[float] = -SAID_SECONDS
+    _said_at: ClassVar[float] = -WARNING_INTERVAL_SECONDS
     """When any listener last logged a warning, by time.monotonic()."""
 
-    def __init__(self, listening: socket.socket, timeouts: Patience) -> None:
+    def __init__(self, listening: socket.socket, timeouts: ClientTimeouts) -> None:
         """Take over the file descriptor of `listening`."""
         super().__init__(fileno=listening.detach())
         self._timeouts = timeouts
-        self._clients: dict[int, Arriving | PatientConnection] = {}
+        self._clients: dict[int, PendingConnection | TimedConnection] = {}
         """The accepted connections, by file descriptor."""
         self._skip_next_accept = False
         """Whether the next `accept` must let the event loop run first."""
@@ -84,23 +84,23 @@ class Door(socket.socket):
             client, address = super().accept()
         except OSError as error:
             # asyncio backs off for a second, but would first retry once per backlog entry.
-            self._skip_next_accept = error.errno in EXHAUSTED
+            self._skip_next_accept = error.errno in OUT_OF_RESOURCES
             raise
         if not self._make_room(address):
             client.close()
             raise ConnectionAbortedError
-        pending = Arriving(client)
+        pending = PendingConnection(client)
         self._clients[client.fileno()] = pending
         asyncio.get_running_loop().call_later(
             self._timeouts.request, self._abort_if_still_pending, pending
         )
         return client, address
 
-    def let_in(self, connection: PatientConnection, descriptor: int) -> None:
+    def register(self, connection: TimedConnection, descriptor: int) -> None:
         """Replace the PendingConnection at `descriptor`, now that it is ready for requests."""
         self._clients[descriptor] = connection
 
-    def _abort_if_still_pending(self, pending: Arriving) -> None:
+    def _abort_if_still_pending(self, pending: PendingConnection) -> None:
         if pending in self._clients.values():
             pending.abort()
 
@@ -113,12 +113,12 @@ class Door(socket.socket):
         self._clients = {
             descriptor: client for descriptor, client in self._clients.items() if client.is_open
         }
-        if len(self._clients) < MOST_CONNECTIONS:
+        if len(self._clients) < MAX_CONNECTIONS:
             return True
-        self.say("closing connections because too many are open", last=address)
+        self.warn("closing connections because too many are open", last=address)
         others = self._clients.values()
         candidates = [client for client in others if client.is_idle]
-        if not (candidates or self._timeouts.spares_answers):
+        if not (candidates or self._timeouts.protects_responses):
             candidates = list(others)
         # An aborted connection frees its descriptor only when the loop runs.
         self._skip_next_accept = True
@@ -126,17 +126,17 @@ class Door(socket.socket):
             min(candidates, key=lambda client: client.waiting_since).abort()
         return bool(candidates)
 
-    def say(self, text: str, **details: Any) -> None:
+    def warn(self, text: str, **details: Any) -> None:
         """Log a warning, unless any listener has logged one in the last minute."""
         now = time.monotonic()
-        if now - Door._said_at >= SAID_SECONDS:
-            Door._said_at = now
+        if now - LimitedListener._said_at >= WARNING_INTERVAL_SECONDS:
+            LimitedListener._said_at = now
             log.warning(
                 text, extra={"open": len(self._clients), "at": self.getsockname(), **details}
             )
 
 
-class Arriving:
+class PendingConnection:
     """An accepted connection that has no HTTP protocol yet, as during the TLS handshake."""
 
     is_idle = True
@@ -158,11 +158,14 @@ class Arriving:
             self._client.shutdown(socket.SHUT_RDWR)
 
 
-class PatientConnection(H11Protocol):
+class TimedConnection(H11Protocol):
     """uvicorn's HTTP/1.1 protocol for one client, with timeouts.  It runs in the server's loop."""
 
     def __init__(
-        self, timeouts: Patience, listener: Door | None = None, **uvicorn_arguments: Any
+        self,
+        timeouts: ClientTimeouts,
+        listener: LimitedListener | None = None,
+        **uvicorn_arguments: Any,
     ) -> None:
         """`listener` is the socket that accepted this client, if it counts connections."""
         super().__init__(**uvicorn_arguments)
@@ -186,7 +189,7 @@ class PatientConnection(H11Protocol):
         )
         self._restart_request_timer()
         if self._listener is not None:
-            self._listener.let_in(self, client.fileno())
+            self._listener.register(self, client.fileno())
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
@@ -251,11 +254,13 @@ class PatientConnection(H11Protocol):
             self._schedule_stall_check(unsent_bytes)
 
 
-def connections(timeouts: Patience, listener: Door | None = None) -> type[asyncio.Protocol]:
+def protocol_factory(
+    timeouts: ClientTimeouts, listener: LimitedListener | None = None
+) -> type[asyncio.Protocol]:
     """Return the factory with which uvicorn creates a TimedConnection for each client."""
 
-    def make(**uvicorn_arguments: Any) -> PatientConnection:
-        return PatientConnection(timeouts, listener, **uvicorn_arguments)
+    def make(**uvicorn_arguments: Any) -> TimedConnection:
+        return TimedConnection(timeouts, listener, **uvicorn_arguments)
 
     # uvicorn's types demand a class, but it only calls it.
     return cast(type[asyncio.Protocol], make)

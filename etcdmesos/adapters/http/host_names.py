@@ -46,7 +46,7 @@ def addresses(host: str, port: int) -> AddressInfos:
     return sorted(routable or resolved, key=lambda info: info[-1] != last_working)
 
 
-def was_at(host: str, port: int, address: Any) -> None:
+def remember_working_address(host: str, port: int, address: Any) -> None:
     """Note that the server has accepted a connection at `address`, so that it is tried first."""
     if (host, port) in _cached_addresses:
         _last_working_address[host, port] = address

@@ -40,7 +40,7 @@ because the executor learns only whether the whole body was read.
 """
 
 
-class BrokeOff(EtcdMesosError):
+class UploadInterrupted(EtcdMesosError):
     """The executor did not send the whole snapshot."""
 
 
@@ -97,7 +97,7 @@ class Intake:
         threading.Thread(
             target=body.give_to, args=(receive, int(size)), name="backup-intake", daemon=True
         ).start()
-        return Response(status_code=204 if await asyncio.wrap_future(body.read) else 400)
+        return Response(status_code=204 if await asyncio.wrap_future(body.complete) else 400)
 
 
 class _Body:
@@ -106,16 +106,16 @@ class _Body:
     def __init__(self, request: Request) -> None:
         self._loop = asyncio.get_running_loop()
         self._stream = request.stream()
-        self.read = Future[bool]()
+        self.complete = Future[bool]()
         """Resolves to whether the whole body has arrived."""
-        self.read.set_running_or_notify_cancel()
+        self.complete.set_running_or_notify_cancel()
 
     def give_to(self, receive: Receiver, size: int) -> None:
         """Pass the body to `receive`, and then discard whatever it has not read."""
         blocks = self._blocks()
         receive(blocks, size)
         # If the receiver has failed, its reason is more useful than a cut connection.
-        with contextlib.suppress(BrokeOff):
+        with contextlib.suppress(UploadInterrupted):
             for _ in blocks:
                 pass
 
@@ -126,7 +126,7 @@ class _Body:
                 yield block
             complete = True
         finally:
-            self.read.set_result(complete)
+            self.complete.set_result(complete)
 
     def _wait_for_block(self) -> bytes:
         """Fetch the next block from the server's loop, or b"" at the end of the body."""
@@ -134,12 +134,12 @@ class _Body:
         try:
             return asyncio.run_coroutine_threadsafe(reading, self._loop).result(IDLE_SECONDS)
         except TimeoutError:
-            raise BrokeOff(f"the executor sent nothing for {IDLE_SECONDS:g} s") from None
+            raise UploadInterrupted(f"the executor sent nothing for {IDLE_SECONDS:g} s") from None
         except (ClientDisconnect, CancelledError):
-            raise BrokeOff("the connection to the executor was lost") from None
+            raise UploadInterrupted("the connection to the executor was lost") from None
         except RuntimeError:
             reading.close()
-            raise BrokeOff("the scheduler is stopping") from None
+            raise UploadInterrupted("the scheduler is stopping") from None
 
     async def _read_block(self) -> bytes:
         return await anext(self._stream, b"")

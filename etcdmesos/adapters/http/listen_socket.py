@@ -10,7 +10,7 @@ from etcdmesos.adapters.http.own_address import error_class
 from etcdmesos.errors import BadUsage
 
 
-def numeric(host: str) -> str:
+def listen_ip_address(host: str) -> str:
     """Return the IP address that `listen` binds for `host`, or "" if it cannot be resolved."""
     try:
         return _resolve_listen_address(host, 0)[1][0]

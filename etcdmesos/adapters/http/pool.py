@@ -10,8 +10,8 @@ from collections.abc import Callable, Hashable
 
 from attrs import field, frozen
 
-MOST_IDLE = 32
-LIFETIME = 300.0
+MAX_IDLE_CONNECTIONS = 32
+LIFETIME_SECONDS = 300.0
 """Seconds for which a connection is reused.  A new one notices changes in DNS."""
 
 
@@ -29,7 +29,7 @@ class Connection:
         # An idle connection becomes readable when the server closes it.
         readable = select.poll()
         readable.register(self.socket, select.POLLIN)
-        return time.monotonic() > self.opened_at + LIFETIME or bool(readable.poll(0))
+        return time.monotonic() > self.opened_at + LIFETIME_SECONDS or bool(readable.poll(0))
 
 
 class Pool:
@@ -53,12 +53,12 @@ class Pool:
         """Keep a connection whose last response was read completely."""
         with self._lock:
             self._idle.append(connection)
-            if len(self._idle) > MOST_IDLE:
+            if len(self._idle) > MAX_IDLE_CONNECTIONS:
                 self._idle.pop(0).close()
 
-    def close(self, which: Callable[[Connection], bool] = lambda _: True) -> None:
+    def close(self, should_close: Callable[[Connection], bool] = lambda _: True) -> None:
         """Close idle connections, by default all of them."""
         with self._lock:
-            for connection in tuple(filter(which, self._idle)):
+            for connection in tuple(filter(should_close, self._idle)):
                 self._idle.remove(connection)
                 connection.close()

@@ -20,11 +20,11 @@ from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse
 from starlette.types import ASGIApp
 
 from etcdmesos.adapters.http.connection import (
-    EXHAUSTED,
-    MOST_CONNECTIONS,
-    Door,
-    Patience,
-    connections,
+    MAX_CONNECTIONS,
+    OUT_OF_RESOURCES,
+    ClientTimeouts,
+    LimitedListener,
+    protocol_factory,
 )
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.optional_tls import with_optional_tls
@@ -40,7 +40,7 @@ _GRACE_SECONDS = 1.0
 _CANCEL_SECONDS = 2
 """After this time, a handler that ignores its aborted connection is cancelled."""
 _CLOSE_SECONDS = 3.0
-ANSWERS = Patience(request=10.0, stall=10.0, spares_answers=False)
+API_TIMEOUTS = ClientTimeouts(request=10.0, stall=10.0, protects_responses=False)
 """The timeouts for a port that gives short responses to operators and their tools."""
 
 
@@ -56,7 +56,7 @@ class HttpServer:
         host: str,
         port: int,
         *,
-        patience: Patience = ANSWERS,
+        timeouts: ClientTimeouts = API_TIMEOUTS,
         tls: ssl.SSLContext | None = None,
         optional_tls: ssl.SSLContext | None = None,
     ) -> None:
@@ -65,9 +65,9 @@ class HttpServer:
         self._app = app
         self._host = host
         self._port = port
-        self._patience = patience
+        self._timeouts = timeouts
         self._tls = tls
-        self._door: Door | None = None
+        self._listener: LimitedListener | None = None
         self._server: _Server | None = None
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._serve, name=f"http-{host}:{port}", daemon=True)
@@ -82,9 +82,9 @@ class HttpServer:
 
         Raises what `listen` raises, and RuntimeError if the application fails to start.
         """
-        self._door = Door(listen(self._host, self._port), self._patience)
-        self._port = self._door.getsockname()[1]
-        http = connections(self._patience, self._door)
+        self._listener = LimitedListener(listen(self._host, self._port), self._timeouts)
+        self._port = self._listener.getsockname()[1]
+        http = protocol_factory(self._timeouts, self._listener)
         if self._optional_tls is not None:
             http = with_optional_tls(http, self._optional_tls)
         config = uvicorn.Config(
@@ -92,7 +92,7 @@ class HttpServer:
             http=http,
             loop="asyncio",
             ws="none",
-            backlog=MOST_CONNECTIONS,
+            backlog=MAX_CONNECTIONS,
             access_log=False,
             log_config=None,
             log_level="warning",
@@ -100,27 +100,27 @@ class HttpServer:
             proxy_headers=False,
             timeout_graceful_shutdown=_CANCEL_SECONDS,
         )
-        self._server = _Server(config, self._door, self._ready, self._tls)
+        self._server = _Server(config, self._listener, self._ready, self._tls)
         self._thread.start()
         self._ready.wait()
         if not self._server.started:
-            self._door.close()
+            self._listener.close()
             raise RuntimeError("the HTTP application did not start")
 
     def close(self) -> None:
         """Stop listening, let short responses finish, and abort the rest.  Returns within 3 s."""
-        if self._door is None or self._server is None:
+        if self._listener is None or self._server is None:
             return
         self._server.should_exit = True
         self._thread.join(_CLOSE_SECONDS)
         if self._thread.is_alive():
             log.error("an HTTP handler did not finish", extra={"port": self._port})
-        self._door.close()
+        self._listener.close()
 
     def _serve(self) -> None:
         assert self._server is not None
         try:
-            self._server.run(sockets=None if self._door is None else [self._door])
+            self._server.run(sockets=None if self._listener is None else [self._listener])
         except SystemExit:
             # uvicorn exits if the application fails to start, after it has logged why.
             pass
@@ -136,12 +136,12 @@ class _Server(uvicorn.Server):
     def __init__(
         self,
         config: uvicorn.Config,
-        listener: Door,
+        listener: LimitedListener,
         ready: threading.Event,
         tls: ssl.SSLContext | None,
     ) -> None:
         super().__init__(config)
-        self._door = listener
+        self._listener = listener
         self._ready = ready
         self._tls = tls
 
@@ -154,9 +154,9 @@ class _Server(uvicorn.Server):
 
     def _handle_loop_error(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
-        if isinstance(error, OSError) and error.errno in EXHAUSTED:
+        if isinstance(error, OSError) and error.errno in OUT_OF_RESOURCES:
             # The loop tries again every second.
-            self._door.say(
+            self._listener.warn(
                 "cannot accept connections", reason=os.strerror(error.errno or 0).lower()
             )
         else:

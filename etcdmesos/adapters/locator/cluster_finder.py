@@ -13,7 +13,13 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import CommonNameRejected, Gateway, GatewayError
 from etcdmesos.adapters.http.client import Limits, request
-from etcdmesos.adapters.mesos.http import AnswerLost, Credentials, MasterAddress, NotSent, calling
+from etcdmesos.adapters.mesos.http import (
+    AnswerLost,
+    Credentials,
+    MasterAddress,
+    NotSent,
+    translate_request_errors,
+)
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, NotThere, Unreadable
 from etcdmesos.certificates.contents import members_name
@@ -95,7 +101,7 @@ class _NetworkSources:
         try:
             address = admin_address(url)
             with (
-                calling(address),
+                translate_request_errors(address),
                 request(
                     "GET",
                     f"{scheme}://{address}/stats",
@@ -105,7 +111,7 @@ class _NetworkSources:
                 ) as response,
             ):
                 if response.status != 200:
-                    raise Unavailable(f"{address} answered {response.told()}")
+                    raise Unavailable(f"{address} answered {response.summary()}")
                 return json.loads(response.body(_MAX_STATS_BYTES))
         except (BadUsage, NotSent, AnswerLost) as error:
             raise Unavailable(str(error)) from error
@@ -127,7 +133,7 @@ class _NetworkSources:
     def _list_members(self, url: str) -> MemberList:
         try:
             gateway = Gateway(url, MEMBER_TIMEOUT_SECONDS, tls_identity=self.tls_identity)
-            return gateway.list_members(itself_will_do=True)
+            return gateway.list_members(allow_partial=True)
         except CommonNameRejected:
             if self.list_for_user is None or self.tls_identity is None:
                 raise

@@ -130,7 +130,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         """Whether the master rejected a change of principal, so that none is sent."""
         self.operation_feedback = False
         """Whether the master reports the results of operations on agent resources (Mesos 1.9+)."""
-        self.leading: str | None = None
+        self.initial_leader: str | None = None
         """The leading master according to the detector at the start, before any redirect."""
 
     # Lifecycle
@@ -196,7 +196,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             reason = self._stop_reason or str(ended)
             # Debug level, because this repeats with every attempt.  The controller logs it once.
             logger.debug("Mesos subscription ended", extra={"reason": reason})
-            self._events.ended(reason, not_ready=isinstance(ended, NotReady))
+            self._events.post_disconnected(reason, not_ready=isinstance(ended, NotReady))
 
     def _close_wakeup(self) -> None:
         with self._lock:
@@ -211,7 +211,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         leading = self._master_detector.leading()
         if leading is None:
             raise StreamEnded(self._master_detector.why_none())
-        self.leading = leading
+        self.initial_leader = leading
         try:
             address = MasterAddress.parse(leading)
         except BadUsage as error:
@@ -254,7 +254,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         with self._lock:
             if self._stop_reason is not None:
                 raise StreamEnded(self._stop_reason)
-            self._master = address.place
+            self._master = address.host_port
             self._address = address
             assert self._wakeup_fds is not None
             wakeup_fd = self._wakeup_fds[0]
@@ -271,20 +271,20 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
                     raise StreamEnded(self._stop_reason or "closed")
                 if stream.fileno() not in ready:
                     raise self._timeout_error(stream)
-                records_before = stream.records
+                records_before = stream.record_count
                 self._exchange_bytes(stream, ready[stream.fileno()])
                 if not stream.want_write():
                     poll.modify(stream.fileno(), select.POLLIN)
                 # Only a complete event extends the deadline.  After a corrupt record length, bytes
                 # could keep arriving forever without completing one.
-                if self._subscribed and stream.records > records_before:
+                if self._subscribed and stream.record_count > records_before:
                     deadline = time.monotonic() + self._heartbeat_timeout
 
     @staticmethod
-    def _exchange_bytes(stream: EventStream, ready: int) -> None:
-        if ready & select.POLLOUT and stream.want_write():
+    def _exchange_bytes(stream: EventStream, poll_events: int) -> None:
+        if poll_events & select.POLLOUT and stream.want_write():
             stream.write()
-        if ready & ~select.POLLOUT:
+        if poll_events & ~select.POLLOUT:
             stream.read()
 
     @property
@@ -296,7 +296,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             return StreamEnded(
                 f"no heartbeat from {self._address} for {self._heartbeat_timeout:g} s"
             )
-        return StreamEnded(f"{stream.state()} within {self._limits.subscribe_seconds:g} s")
+        return StreamEnded(f"{stream.timeout_reason()} within {self._limits.subscribe_seconds:g} s")
 
     # Callbacks of the pymesos connection
 

@@ -40,7 +40,7 @@ Json = Mapping[str, Any]
 OPERATION_REFUSED = ("OPERATION_ERROR", "OPERATION_FAILED", "OPERATION_DROPPED")
 """The terminal states of an operation that was not applied."""
 
-MOST_SAID = 256 * 1024
+MAX_MESSAGE_CHARS = 256 * 1024
 """The limit for an executor's base64 message.  A report has a few thousand characters."""
 
 
@@ -70,7 +70,7 @@ class SubscriptionEvents:
         self.established = False
         self._refused = False
 
-    def ended(self, reason: str, *, not_ready: bool = False) -> None:
+    def post_disconnected(self, reason: str, *, not_ready: bool = False) -> None:
         """Post the end of the subscription or attempt once, and drop all later events."""
         with self._lock:
             if self._ended:
@@ -169,7 +169,7 @@ class SubscriptionEvents:
     def frameworkMessage(  # noqa: N802
         self, _driver: Any, executor_id: Json, agent_id: Json, data: str
     ) -> None:
-        if len(data) > MOST_SAID:
+        if len(data) > MAX_MESSAGE_CHARS:
             logger.warning(
                 "skipped a message that is too long",
                 extra={"executor": executor_id["value"], "characters": len(data)},

@@ -75,7 +75,7 @@ class Agent:
     """The executor's TLS identity, or None for plain HTTP."""
 
 
-def agent_of(environment: Mapping[str, str]) -> Agent:
+def agent_from_environment(environment: Mapping[str, str]) -> Agent:
     """Return the agent that started this process.  Raises BadUsage."""
     address = MasterAddress.parse(environment.get("MESOS_AGENT_ENDPOINT", ""))
     secure = _tls_flag_is_set(environment, "ENABLED")
@@ -96,9 +96,9 @@ def _load_tls_identity(environment: Mapping[str, str]) -> Identity:
     if verifies and not environment.get(f"{_TLS_PREFIX}CA_FILE"):
         raise BadUsage(f"{_TLS_PREFIX}VERIFY_SERVER_CERT is set, but {_TLS_PREFIX}CA_FILE is not")
     return Identity(
-        authorities=_file(environment, "CA_FILE", certificates_in) if verifies else b"",
-        certificate=_file(environment, "CERT_FILE", certificates_in),
-        key=_file(environment, "KEY_FILE", key_in),
+        authorities=_read_tls_file(environment, "CA_FILE", certificates_in) if verifies else b"",
+        certificate=_read_tls_file(environment, "CERT_FILE", certificates_in),
+        key=_read_tls_file(environment, "KEY_FILE", key_in),
         local=True,
     )
 
@@ -107,7 +107,9 @@ def _tls_flag_is_set(environment: Mapping[str, str], name: str) -> bool:
     return environment.get(_TLS_PREFIX + name, "").lower() in ("1", "true")
 
 
-def _file(environment: Mapping[str, str], name: str, read: Callable[[str, str], bytes]) -> bytes:
+def _read_tls_file(
+    environment: Mapping[str, str], name: str, read: Callable[[str, str], bytes]
+) -> bytes:
     """Read the file that LIBPROCESS_SSL_<name> points to.  Return b"" if it is unset."""
     path = environment.get(_TLS_PREFIX + name, "")
     return read(path, f"{_TLS_PREFIX}{name}={path}") if path else b""
@@ -115,9 +117,9 @@ def _file(environment: Mapping[str, str], name: str, read: Callable[[str, str], 
 
 log = get_logger(__name__)
 
-SUBSCRIBE_WITHIN = 10.0
-CALL_WITHIN = 10.0
-CLOSE_WITHIN = 2.0
+SUBSCRIBE_TIMEOUT = 10.0
+CALL_TIMEOUT = 10.0
+CLOSE_TIMEOUT = 2.0
 _EXECUTOR_API_PATH = "/api/v1/executor"
 
 
@@ -129,7 +131,7 @@ class AgentStream(EventStream):
     """An agent's event stream, which carries no stream id."""
 
     peer = "agent"
-    fenced = False
+    peer_is_master = False
 
     def read(self) -> None:
         """Read the next block of events.
@@ -158,7 +160,7 @@ class MesosExecutor(Port):
 
     carries_out = (Subscribe, SendUpdate, SendMessage)
     process = "executor"
-    close_seconds = CLOSE_WITHIN
+    close_seconds = CLOSE_TIMEOUT
 
     def __init__(self, post: Post[Event]) -> None:
         """Create the port without connecting.  The MESOS_* variables identify the agent."""
@@ -178,7 +180,7 @@ class MesosExecutor(Port):
     def _interrupt_commands(self) -> None:
         if self._subscription is not None:
             self._subscription.stop()
-            self._subscription.join(CLOSE_WITHIN)
+            self._subscription.join(CLOSE_TIMEOUT)
 
     def _subscribe(self, command: Subscribe) -> None:
         if self._subscription is not None:
@@ -211,8 +213,8 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
     def __init__(self, command: Subscribe, post: Post[Event], stamps: Timestamps) -> None:
         """Prepare the request.  Raises BadUsage if MESOS_AGENT_ENDPOINT is not host:port."""
         super().__init__(None)
-        self._agent = agent_of(os.environ)
-        self._master = self._agent.address.place
+        self._agent = agent_from_environment(os.environ)
+        self._master = self._agent.address.host_port
         self._post = post
         self._timestamps = stamps
         # pymesos sends these as the unacknowledged tasks and updates of its SUBSCRIBE.
@@ -238,7 +240,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         self._cancellation.cancel()
         self._notify()
 
-    def join(self, seconds: float = CLOSE_WITHIN) -> None:
+    def join(self, seconds: float = CLOSE_TIMEOUT) -> None:
         """Wait for the thread to end, at most `seconds`."""
         if self._io_thread is not None:
             self._io_thread.join(seconds)
@@ -276,7 +278,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
     def _read_events(self) -> None:
         """Send SUBSCRIBE and process events, until StreamEnded or Redirected is raised."""
         assert self._wakeup_fds is not None
-        deadline = time.monotonic() + SUBSCRIBE_WITHIN
+        deadline = time.monotonic() + SUBSCRIBE_TIMEOUT
         agent = self._agent
         connection = AgentStream(agent.address, self, agent.tls_identity, self._cancellation)
         with contextlib.closing(connection) as stream:
@@ -292,7 +294,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
                     raise StreamEnded("closed")
                 events = ready.get(stream.fileno(), 0)
                 if not events:
-                    raise StreamEnded(f"{stream.state()} within {SUBSCRIBE_WITHIN:g} s")
+                    raise StreamEnded(f"{stream.timeout_reason()} within {SUBSCRIBE_TIMEOUT:g} s")
                 if events & select.POLLOUT and stream.want_write():
                     stream.write()
                 if not stream.want_write():
@@ -373,7 +375,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
             _EXECUTOR_API_PATH,
             body,
             headers=self._agent.headers,
-            seconds=CALL_WITHIN,
+            seconds=CALL_TIMEOUT,
             cancellation=self._cancellation,
             tls_identity=self._agent.tls_identity,
         )
@@ -387,7 +389,7 @@ class Timestamps:
         self._lock = threading.Lock()
         self._by_uuid: dict[str, float] = {}
 
-    def of(self, uuid: str) -> float:
+    def get_or_assign(self, uuid: str) -> float:
         """Return the Unix time of the update.  The first call assigns the current time."""
         with self._lock:
             return self._by_uuid.setdefault(uuid, time.time())  # noqa: TID251
@@ -406,7 +408,7 @@ def status_json(update: Update, stamps: Timestamps) -> dict[str, Any]:
         "state": update.state,
         "source": "SOURCE_EXECUTOR",
         "uuid": base64.b64encode(bytes.fromhex(update.uuid)).decode("ascii"),
-        "timestamp": stamps.of(update.uuid),
+        "timestamp": stamps.get_or_assign(update.uuid),
     }
     if update.message:
         status["message"] = update.message

@@ -63,15 +63,15 @@ class MasterAddress:
 
     def __str__(self) -> str:
         """Format the address so that `parse` can read it."""
-        return self.url if self.secure else self.place
+        return self.url if self.secure else self.host_port
 
     @property
-    def place(self) -> str:
+    def host_port(self) -> str:
         return f"{bracketed(self.host)}:{self.port}"
 
     @property
     def url(self) -> str:
-        return f"{'https' if self.secure else 'http'}://{self.place}"
+        return f"{'https' if self.secure else 'http'}://{self.host_port}"
 
     @classmethod
     def parse(cls, text: str) -> MasterAddress:
@@ -87,17 +87,17 @@ class MasterAddress:
             raise BadUsage(f"the Mesos master {redacted} is not host:port{hint}")
         return cls(match[1].strip("[]"), port, secure)
 
-    def redirected(self, location: str) -> MasterAddress:
+    def redirect_target(self, location: str) -> MasterAddress:
         """Return the leader's address from this master's Location header.  Raises BadUsage.
 
         The result uses HTTPS if this address does.
         """
         if self.secure and location.startswith("https://"):
             location = location.removeprefix("https:")
-        return evolve(self.of_redirect(location), secure=self.secure)
+        return evolve(self.from_location(location), secure=self.secure)
 
     @classmethod
-    def of_redirect(cls, location: str) -> MasterAddress:
+    def from_location(cls, location: str) -> MasterAddress:
         """Parse the Location header that a non-leading master sends.  Raises BadUsage."""
         try:
             parts = urlsplit(location)
@@ -133,14 +133,14 @@ class Credentials:
 CREDENTIAL_FLAGS = "-mesos-authentication-principal and -mesos-authentication-secret-file"
 
 
-def remedy(status: int) -> str:
+def credentials_hint(status: int) -> str:
     """Return a hint to append to the error message for HTTP 401, or "" for any other status."""
     if status != 401:
         return ""
     return f" (it requires a valid principal and secret: set {CREDENTIAL_FLAGS})"
 
 
-def perhaps_https(address: MasterAddress, error_text: str) -> str:
+def https_hint(address: MasterAddress, error_text: str) -> str:
     """Return a hint to try HTTPS if a plain HTTP connection was dropped, or else "".
 
     A master that requires HTTPS closes such a connection without a response.
@@ -150,7 +150,7 @@ def perhaps_https(address: MasterAddress, error_text: str) -> str:
     return f" (if it uses HTTPS, set -master=https://{address}, or -mesos-ca-file with zk://)"
 
 
-def untrusted(error_text: str) -> str:
+def certificate_hint(error_text: str) -> str:
     """Return a hint if the error is a rejected master or agent certificate, or else ""."""
     if "certificate is not trusted" not in error_text:
         return ""
@@ -160,7 +160,7 @@ def untrusted(error_text: str) -> str:
 
 
 @contextlib.contextmanager
-def calling(address: MasterAddress) -> Iterator[None]:
+def translate_request_errors(address: MasterAddress) -> Iterator[None]:
     """Convert a failure to connect into NotSent, and any later failure into AnswerLost."""
     try:
         yield
@@ -187,7 +187,7 @@ def call(
     cannot succeed, or AnswerLost.
     """
     with (
-        calling(address),
+        translate_request_errors(address),
         request(
             "POST",
             f"{address.url}{path}",
@@ -200,7 +200,7 @@ def call(
     ):
         if 200 <= response.status < 300:
             return
-        reason = f"{peer} answered {response.told()}"
+        reason = f"{peer} answered {response.summary()}"
         if response.status == 400:
             # Only 400 rejects the call itself.  Other errors may be temporary: an invalid token, no
             # subscription, or a recovery in progress.
@@ -220,7 +220,7 @@ def try_credentials(
     """
     login = {"Authorization": credentials.authorization()} if credentials else {}
     with (
-        calling(address),
+        translate_request_errors(address),
         request(
             "POST",
             f"{address.url}/api/v1/scheduler",
@@ -231,7 +231,9 @@ def try_credentials(
         ) as response,
     ):
         if response.status not in (307, 400):
-            raise NotSent(f"{address} answered {response.told()}{remedy(response.status)}")
+            raise NotSent(
+                f"{address} answered {response.summary()}{credentials_hint(response.status)}"
+            )
 
 
 # The classes below exist only for programs written for an earlier release.  They wrap
@@ -283,7 +285,7 @@ class Exchange:
         received = 0
         complete = False
         with (
-            calling(self._address),
+            translate_request_errors(self._address),
             http_client.request(
                 request.method,
                 url,

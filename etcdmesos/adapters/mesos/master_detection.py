@@ -18,8 +18,13 @@ from attrs import evolve
 from kazoo.exceptions import KazooException, NoNodeError
 
 from etcdmesos.adapters.mesos.http import MasterAddress
-from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession, words
-from etcdmesos.adapters.zookeeper.lookout import Lookout
+from etcdmesos.adapters.zookeeper.client import (
+    AnswerLost,
+    NotConnected,
+    ZooKeeperSession,
+    describe_zk_error,
+)
+from etcdmesos.adapters.zookeeper.lookout import WatcherThread
 from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos import json_text
@@ -86,7 +91,7 @@ class ZooKeeperMaster:
         self._no_leader_reason = f"ZooKeeper at {session.servers} has not answered yet"
         self._listeners: list[Callable[[str], None]] = []
         self._leader_found = threading.Event()
-        self._watcher = Lookout("mesos-master-detector", session, self._refresh)
+        self._watcher = WatcherThread("mesos-master-detector", session, self._refresh)
 
     def leading(self) -> str | None:
         """Return the leading master's address, or None if it is unknown.  Does not block."""
@@ -116,9 +121,9 @@ class ZooKeeperMaster:
     def _refresh(self) -> float:
         """Read the current leader, and return the seconds until the next refresh."""
         try:
-            self._learn(self._read_leader())
+            self._set_leader(self._read_leader())
         except (AnswerLost, NotConnected, KazooException) as error:
-            self._no_leader_reason = words(error)
+            self._no_leader_reason = describe_zk_error(error)
         # Watches report changes at once.  The periodic refresh covers anything that they miss.
         return self._session.timeout_seconds
 
@@ -152,14 +157,14 @@ class ZooKeeperMaster:
             self._watcher.wake()
             return self._leading
         try:
-            return address_in(data, secure=self._secure)
+            return parse_master_info(data, secure=self._secure)
         except (BadUsage, AttributeError, KeyError, RecursionError, TypeError, ValueError):
             self._no_leader_reason = (
                 f"the entry of the leading Mesos master, {znode}, cannot be read"
             )
             return None
 
-    def _learn(self, leading: str | None) -> None:
+    def _set_leader(self, leading: str | None) -> None:
         if leading == self._leading:
             return
         logger.info("the leading Mesos master changed", extra={"master": leading or "none"})
@@ -170,7 +175,7 @@ class ZooKeeperMaster:
                 listener(leading)
 
 
-def address_in(data: bytes, *, secure: bool = False) -> str:
+def parse_master_info(data: bytes, *, secure: bool = False) -> str:
     """Return host:port from a JSON MasterInfo, or https://host:port if `secure`.
 
     Raises BadUsage for an invalid address, and ValueError, KeyError or similar for malformed JSON.

@@ -27,10 +27,10 @@ from etcdmesos.adapters.mesos.http import (
     Credentials,
     MasterAddress,
     NotSent,
-    calling,
-    perhaps_https,
-    remedy,
-    untrusted,
+    certificate_hint,
+    credentials_hint,
+    https_hint,
+    translate_request_errors,
 )
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -70,7 +70,7 @@ class NotThere(Unreadable):
     """Every path returned 404: the master is too old, or the server is not a master."""
 
 
-class Reading(Protocol[T_co]):
+class StreamingParser(Protocol[T_co]):
     """Parses a response body block by block."""
 
     def feed(self, data: bytes, /) -> None:
@@ -116,15 +116,15 @@ class MasterReader:
         self._credentials = credentials
         self._cancellation = Cancellation()
 
-    def read(self, paths: Sequence[str], reading: Reading[T]) -> T:
+    def read(self, paths: Sequence[str], parser: StreamingParser[T]) -> T:
         """Fetch and parse the first of `paths` that exists on the leading master.
 
         Takes at most `limits.seconds`, plus name resolution.  Raises Unreadable, or its subclass
         NotThere if no path exists.
         """
         try:
-            self._fetch(paths, reading)
-            return reading.result()
+            self._fetch(paths, parser)
+            return parser.result()
         except (NotSent, AnswerLost, BadUsage) as error:
             raise Unreadable(str(error)) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
@@ -146,7 +146,7 @@ class MasterReader:
         """Cancel the current read and all future reads, without blocking."""
         self._cancellation.cancel()
 
-    def _fetch(self, candidate_paths: Sequence[str], parser: Reading[object]) -> None:
+    def _fetch(self, candidate_paths: Sequence[str], parser: StreamingParser[object]) -> None:
         """Stream a response into `parser`.  Follow redirects, and try the next path after a 404."""
         deadline = time.monotonic() + self._limits.seconds
         leading = self._detector.leading()
@@ -163,17 +163,17 @@ class MasterReader:
                 if response.status == 404 and len(paths) > 1:
                     paths.pop(0)
                 elif response.status == 404:
-                    raise NotThere(f"{address} answered {response.told()}")
+                    raise NotThere(f"{address} answered {response.summary()}")
                 elif response.status == 307 and redirects < _REDIRECTS_MAX:
                     redirects += 1
-                    address = address.redirected(response.headers.get("location", ""))
+                    address = address.redirect_target(response.headers.get("location", ""))
                 elif response.status == 307:
                     raise Unreadable(
                         f"redirected more than {_REDIRECTS_MAX} times, last by {address}"
                     )
                 else:
-                    message = f"{address} answered {response.told()}"
-                    raise Unreadable(message + remedy(response.status))
+                    message = f"{address} answered {response.summary()}"
+                    raise Unreadable(message + credentials_hint(response.status))
 
     @contextlib.contextmanager
     def _get(self, address: MasterAddress, path: str, deadline: float) -> Iterator[Response]:
@@ -182,7 +182,7 @@ class MasterReader:
         answered = False
         try:
             with (
-                calling(address),
+                translate_request_errors(address),
                 request(
                     "GET",
                     f"{address.url}{path}",
@@ -198,13 +198,13 @@ class MasterReader:
                 answered = True
                 yield response
         except NotSent as error:
-            raise NotSent(f"{error}{untrusted(str(error))}") from error
+            raise NotSent(f"{error}{certificate_hint(str(error))}") from error
         except AnswerLost as error:
-            hint = "" if answered else perhaps_https(address, str(error))
+            hint = "" if answered else https_hint(address, str(error))
             raise AnswerLost(f"{error}{hint}") from error
 
     def _read_body(
-        self, address: MasterAddress, response: Response, parser: Reading[object]
+        self, address: MasterAddress, response: Response, parser: StreamingParser[object]
     ) -> None:
         received = 0
         try:

@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Cancellation, Limits, RequestFailed, Response, request
-from etcdmesos.adapters.mesos.http import Credentials, MasterAddress, untrusted
+from etcdmesos.adapters.mesos.http import Credentials, MasterAddress, certificate_hint
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import (
     MasterReader,
@@ -33,22 +33,22 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 T = TypeVar("T")
 
-SECONDS = 5.0
+REQUEST_TIMEOUT = 5.0
 """Seconds allowed for each request to the master or an agent."""
 
 
-DOWNLOAD = Limits(idle=30.0, total=3600.0)
+DOWNLOAD_LIMITS = Limits(idle=30.0, total=3600.0)
 
 
-PIECE_BYTES = 16 * 1024
+CHUNK_BYTES = 16 * 1024
 """The bytes of a file that one request reads.  Agents return at most four times as much."""
 
 
-LOOKED_THROUGH = 16 * PIECE_BYTES
+MAX_TAIL_SCAN_BYTES = 16 * CHUNK_BYTES
 """How far back from the end of a file to search for lines that are not noise."""
 
 
-_MAX_RESPONSE_BYTES = 8 * PIECE_BYTES
+_MAX_RESPONSE_BYTES = 8 * CHUNK_BYTES
 """The response size limit.  JSON escaping can expand one byte to six."""
 
 
@@ -68,7 +68,7 @@ class Missing(Unreadable):
 
 
 @frozen(kw_only=True)
-class Piece:
+class FileChunk:
     """A part of a file."""
 
     text: str
@@ -92,7 +92,7 @@ class Sandboxes:
         self._master = MasterReader(
             detector,
             credentials=credentials,
-            limits=StateLimits(seconds=SECONDS),
+            limits=StateLimits(seconds=REQUEST_TIMEOUT),
             tls_identity=tls_identity,
         )
         self._cancellation = Cancellation()
@@ -103,7 +103,7 @@ class Sandboxes:
         path: str,
         offset: int | None = None,
         noise: re.Pattern[str] | None = None,
-    ) -> Piece:
+    ) -> FileChunk:
         """Read one chunk of a file from `offset`, or its last whole lines if `offset` is None.
 
         Text that matches `noise` is removed.  If little of the tail remains, earlier lines are
@@ -114,16 +114,16 @@ class Sandboxes:
             chunk = self._read_chunk(agent, path, offset)
             return evolve(chunk, text=_strip_noise(noise, chunk.text))
         size, _ = self._read_bytes(agent, path, -1)
-        begin = max(0, size - PIECE_BYTES)
+        begin = max(0, size - CHUNK_BYTES)
         last_chunk = self._read_chunk(agent, path, begin)
         text = last_chunk.text
         while True:
             # Drop the first line, which may be partial, unless it starts the file.
             filtered = _strip_noise(noise, text.partition("\n")[2] if begin else text)
-            enough = noise is None or len(filtered) > PIECE_BYTES // 2
-            if enough or not begin or size - begin > LOOKED_THROUGH:
+            enough = noise is None or len(filtered) > CHUNK_BYTES // 2
+            if enough or not begin or size - begin > MAX_TAIL_SCAN_BYTES:
                 return evolve(last_chunk, text=filtered)
-            end, begin = begin, max(0, begin - PIECE_BYTES)
+            end, begin = begin, max(0, begin - CHUNK_BYTES)
             data = self._read_bytes(agent, path, begin)[1][: end - begin]
             text = data.decode(errors="replace") + text
 
@@ -141,7 +141,7 @@ class Sandboxes:
             with request(
                 "GET",
                 f"{agent.url}/files/download?{urlencode({'path': path})}",
-                limits=DOWNLOAD,
+                limits=DOWNLOAD_LIMITS,
                 headers=authorization_header(self._credentials),
                 cancellation=self._cancellation,
                 tls_identity=self._tls_identity,
@@ -170,18 +170,18 @@ class Sandboxes:
         except BadUsage as error:
             raise Unreadable(f"agent {agent_id}: {error}") from None
 
-    def _read_chunk(self, agent: MasterAddress, path: str, offset: int) -> Piece:
+    def _read_chunk(self, agent: MasterAddress, path: str, offset: int) -> FileChunk:
         _, data = self._read_bytes(agent, path, offset)
-        if len(data) == PIECE_BYTES:  # a full chunk may end in the middle of a line
+        if len(data) == CHUNK_BYTES:  # a full chunk may end in the middle of a line
             data = data[: data.rfind(b"\n") + 1] or data
-        return Piece(text=data.decode(errors="replace"), end=offset + len(data))
+        return FileChunk(text=data.decode(errors="replace"), end=offset + len(data))
 
     def _read_bytes(self, agent: MasterAddress, path: str, offset: int) -> tuple[int, bytes]:
         """Call the agent's /files/read, and return the offset and data of the response.
 
         For the offset -1, the agent returns the file's size and no data.
         """
-        query = urlencode({"path": path, "offset": offset, "length": PIECE_BYTES})
+        query = urlencode({"path": path, "offset": offset, "length": CHUNK_BYTES})
         return self._get_json(agent, f"/files/read?{query}", _parse_chunk)
 
     def _get_json(self, agent: MasterAddress, target: str, parse: Callable[[Any], T]) -> T:
@@ -190,7 +190,7 @@ class Sandboxes:
             with request(
                 "GET",
                 f"{agent.url}{target}",
-                limits=Limits(total=SECONDS),
+                limits=Limits(total=REQUEST_TIMEOUT),
                 headers={"Accept": "application/json", **authorization_header(self._credentials)},
                 cancellation=self._cancellation,
                 tls_identity=self._tls_identity,
@@ -202,7 +202,7 @@ class Sandboxes:
         except (RequestFailed, BadUsage) as error:
             raise _unreachable_error(agent, error) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
-            raise Unreadable(f"the response from agent {agent.place} cannot be read") from error
+            raise Unreadable(f"the response from agent {agent.host_port} cannot be read") from error
 
 
 def _parse_chunk(body: Any) -> tuple[int, bytes]:
@@ -214,7 +214,9 @@ def _parse_listing(body: Any) -> tuple[str, ...]:
 
 
 def _unreachable_error(agent: MasterAddress, error: Exception) -> Unreadable:
-    return Unreadable(f"agent {agent.place} does not answer: {error}{untrusted(str(error))}")
+    return Unreadable(
+        f"agent {agent.host_port} does not answer: {error}{certificate_hint(str(error))}"
+    )
 
 
 def _raise_for_status(agent: MasterAddress, response: Response) -> None:
@@ -222,7 +224,7 @@ def _raise_for_status(agent: MasterAddress, response: Response) -> None:
     if response.status != 200:
         reason = _STATUS_HINTS.get(response.status) or response.excerpt()
         error_class = Missing if response.status == 404 else Unreadable
-        raise error_class(f"agent {agent.place} answered {response.status}: {reason}")
+        raise error_class(f"agent {agent.host_port} answered {response.status}: {reason}")
 
 
 def _strip_noise(noise: re.Pattern[str] | None, text: str) -> str:

@@ -144,7 +144,7 @@ class MesosScheduler(Port):
         """
         with self._lock:
             subscription = self._subscription
-        if subscription is not None and subscription.leading not in (None, leading):
+        if subscription is not None and subscription.initial_leader not in (None, leading):
             self._end_subscription(f"the leading Mesos master is {leading} now")
 
     # Subscribing
@@ -177,7 +177,7 @@ class MesosScheduler(Port):
             subscription, events = self._subscription, self._subscription_events
         if subscription is not None and events is not None:
             subscription.stop(reason=reason)
-            events.ended(reason)
+            events.post_disconnected(reason)
 
     def _start_subscription(
         self,
@@ -190,7 +190,7 @@ class MesosScheduler(Port):
         try:
             subscription.start()
         except (OSError, RuntimeError) as error:
-            events.ended(f"could not start the subscription: {error}")
+            events.post_disconnected(f"could not start the subscription: {error}")
 
     # Calls
 

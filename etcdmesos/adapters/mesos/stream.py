@@ -30,7 +30,12 @@ from etcdmesos.adapters.http.client import (
     one_line,
     reason_of,
 )
-from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https, remedy, untrusted
+from etcdmesos.adapters.mesos.http import (
+    MasterAddress,
+    certificate_hint,
+    credentials_hint,
+    https_hint,
+)
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos import json_text
@@ -101,7 +106,7 @@ class EventStream(Connection):  # type: ignore[misc]
     """
 
     peer = "master"
-    fenced = True
+    peer_is_master = True
     """Whether the peer is a master, which must send a Mesos-Stream-Id.  An agent sends none."""
 
     def __init__(
@@ -119,7 +124,7 @@ class EventStream(Connection):  # type: ignore[misc]
         self._error_body = b""
         self._stream_id: str | None = None
         self._request = reader.gen_request()
-        self.records = 0
+        self.record_count = 0
         self._exit_stack = contextlib.ExitStack()
         connection = connected(
             address.url,
@@ -131,7 +136,7 @@ class EventStream(Connection):  # type: ignore[misc]
             self._sock = self._exit_stack.enter_context(connection)
         except RequestFailed as error:
             # The hint names a flag that executors do not have.
-            hint = untrusted(str(error)) if self.fenced else ""
+            hint = certificate_hint(str(error)) if self.peer_is_master else ""
             raise StreamEnded(f"could not connect to {address}: {error}{hint}") from error
         self._sock.setblocking(False)
         self.connected = True
@@ -177,10 +182,10 @@ class EventStream(Connection):  # type: ignore[misc]
 
     def _https_hint(self, error_text: str) -> str:
         """Return a hint to try HTTPS, if the peer is a master that has sent no HTTP headers."""
-        applies = self.fenced and not self._parser.is_headers_complete()
-        return perhaps_https(self._address, error_text) if applies else ""
+        applies = self.peer_is_master and not self._parser.is_headers_complete()
+        return https_hint(self._address, error_text) if applies else ""
 
-    def state(self) -> str:
+    def timeout_reason(self) -> str:
         """Describe where the subscription attempt is stuck, for a timeout message."""
         if not self._parser.is_headers_complete():
             return f"{self._address} accepted the connection but did not respond"
@@ -204,14 +209,14 @@ class EventStream(Connection):  # type: ignore[misc]
         if status != 200 or not self._parser.is_chunked():
             return
         self._stream_id = headers.get("MESOS-STREAM-ID", "")
-        if self.fenced and not self._stream_id:
+        if self.peer_is_master and not self._stream_id:
             # The master needs the id to reject calls from a superseded subscription.
             raise StreamEnded(f"{self._address} sent no Mesos-Stream-Id: not a Mesos master?")
         self._callback.stream_id = self._stream_id
 
     def _redirect_target(self, headers: Mapping[str, str]) -> MasterAddress:
         try:
-            return self._address.redirected(headers.get("LOCATION", ""))
+            return self._address.redirect_target(headers.get("LOCATION", ""))
         except BadUsage as error:
             raise StreamEnded(f"{self._address}: {error}") from error
 
@@ -230,7 +235,7 @@ class EventStream(Connection):  # type: ignore[misc]
         except ValueError as error:
             raise StreamEnded(f"{self._address} sent no event stream: {error}") from error
         for record in records:
-            self.records += 1
+            self.record_count += 1
             self._process_record(record)
 
     def _process_record(self, record: bytes) -> None:
@@ -246,4 +251,4 @@ class EventStream(Connection):  # type: ignore[misc]
         detail = "" if status != 200 else ", but not as an event stream"
         text = one_line(self._error_body)
         message = f"{self._address} answered {status}{detail}" + (f": {text}" if text else "")
-        return message + (remedy(status) if self.fenced else "")
+        return message + (credentials_hint(status) if self.peer_is_master else "")

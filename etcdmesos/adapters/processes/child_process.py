@@ -32,9 +32,9 @@ log = get_logger(__name__)
 LOG_BYTES_MAX = 16 * 1024 * 1024
 """A longer log is copied to <log>.1 and truncated.  Output written during the copy is lost."""
 
-LOG_LOOK_EVERY = 30.0
+LOG_CHECK_INTERVAL = 30.0
 TAIL_BYTES = 64 * 1024
-CLOSE_WITHIN = 3.0
+REAP_TIMEOUT = 3.0
 
 _PR_SET_PDEATHSIG = 1
 # Loaded here, because between fork and exec as little as possible may happen.
@@ -46,7 +46,7 @@ class CannotStart(EtcdMesosError):
 
 
 @frozen(kw_only=True)
-class Ended:
+class ProcessExit:
     """How a child ended."""
 
     wait_status: int
@@ -108,7 +108,7 @@ class ChildProcess:
         command: Sequence[str],
         started: Callable[[int], None],
         variables: Mapping[str, str] | None = None,
-    ) -> Ended:
+    ) -> ProcessExit:
         """Start `command`, call `started` with its pid, and wait for it to exit.
 
         `number` identifies this run for `signal`.  `variables` are defaults that the inherited
@@ -121,7 +121,7 @@ class ChildProcess:
                 log_offset = output.tell()
                 process = self._fork(command, output.fileno(), variables or {})
         except (OSError, subprocess.SubprocessError) as error:
-            raise CannotStart(reason_of(error)) from error
+            raise CannotStart(describe_os_error(error)) from error
         self._reaped.clear()
         with self._lock:
             self._process = process
@@ -135,7 +135,9 @@ class ChildProcess:
             wait_status = process.wait()
             self._process = None
         self._reaped.set()
-        return Ended(wait_status=wait_status, log_tail=tail(self._log_file, log_offset))
+        return ProcessExit(
+            wait_status=wait_status, log_tail=read_log_tail(self._log_file, log_offset)
+        )
 
     def signal(self, number: int, signal_number: int) -> bool:
         """Signal the child of run `number`.  Return False if that child is not running."""
@@ -152,9 +154,9 @@ class ChildProcess:
         with self._lock:
             if self._process is not None:
                 os.kill(self._process.pid, signal.SIGKILL)
-        if not self._reaped.wait(CLOSE_WITHIN):
+        if not self._reaped.wait(REAP_TIMEOUT):
             log.error(
-                "a child process was not reaped", extra={"child": self._name, "after": CLOSE_WITHIN}
+                "a child process was not reaped", extra={"child": self._name, "after": REAP_TIMEOUT}
             )
 
     def _fork(
@@ -169,9 +171,9 @@ class ChildProcess:
 
         # This preexec_fn is safe in a threaded program, because it takes no lock.
         return subprocess.Popen(
-            through_loader(command),
+            with_bundled_loader(command),
             cwd=self._folder,
-            env={**variables, **environment(os.environ)},
+            env={**variables, **child_environment(os.environ)},
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
@@ -180,9 +182,9 @@ class ChildProcess:
         )
 
     def _rotate_log_until_closed(self) -> None:
-        while not self._closed.wait(LOG_LOOK_EVERY):
+        while not self._closed.wait(LOG_CHECK_INTERVAL):
             try:
-                shorten(self._log_file)
+                rotate_log(self._log_file)
             except OSError:
                 log.exception("a log could not be truncated", extra={"child": self._name})
 
@@ -192,7 +194,7 @@ TOKEN_VARIABLE = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN"  # noqa: S105 (its name)
 """The environment variable with the executor's secret token for its agent."""
 
 
-def environment(parent_environment: os._Environ[str] | dict[str, str]) -> dict[str, str]:
+def child_environment(parent_environment: os._Environ[str] | dict[str, str]) -> dict[str, str]:
     """Return the environment for etcd and its tools, without the variables they must not see.
 
     etcd would read ETCD_* as options, and would use a web proxy to reach its peers.  The executor's
@@ -208,7 +210,7 @@ def environment(parent_environment: os._Environ[str] | dict[str, str]) -> dict[s
     }
 
 
-def tail(path: Path, offset: int) -> str:
+def read_log_tail(path: Path, offset: int) -> str:
     """Return the last TAIL_BYTES, at most, that were written to the log after `offset`."""
     try:
         with open(path, "rb") as file:
@@ -218,10 +220,10 @@ def tail(path: Path, offset: int) -> str:
             file.seek(max(start, size - TAIL_BYTES))
             return file.read(TAIL_BYTES).decode(errors="replace")
     except OSError as error:
-        return f"(the log cannot be read: {reason_of(error)})"
+        return f"(the log cannot be read: {describe_os_error(error)})"
 
 
-def shorten(path: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
+def rotate_log(path: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
     """Copy an oversized log to <log>.1 and truncate it, because its writer keeps it open.
 
     If the copy fails, as on a full disk, keep only the tail so that space is still freed.
@@ -235,13 +237,13 @@ def shorten(path: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
             while block := source.read(1024 * 1024):
                 copy.write(block)
     except OSError:
-        log_tail = tail(path, 0)
+        log_tail = read_log_tail(path, 0)
     os.truncate(path, 0)
     if log_tail:
         rotated.write_text(log_tail)
 
 
-def reason_of(error: Exception) -> str:
+def describe_os_error(error: Exception) -> str:
     """Return a short, one-line description of `error`."""
     if isinstance(error, OSError) and error.strerror:
         return error.strerror
@@ -262,7 +264,7 @@ def try_to_listen(host: str, port: int) -> None:
 _PT_INTERP = 3
 
 
-def through_loader(command: Sequence[str]) -> list[str]:
+def with_bundled_loader(command: Sequence[str]) -> list[str]:
     """Return `command`, prefixed with the bundled dynamic loader if its program needs that.
 
     Raises OSError if the program cannot be read.

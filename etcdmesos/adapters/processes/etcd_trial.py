@@ -24,9 +24,9 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import Identity, in_memory
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
 from etcdmesos.adapters.etcd.http import Deadline
-from etcdmesos.adapters.etcd.without_login import members_at
-from etcdmesos.adapters.processes.child_process import environment, through_loader
-from etcdmesos.adapters.processes.reseed_programs import Programs, Running, free_port
+from etcdmesos.adapters.etcd.without_login import members_at_peer_url
+from etcdmesos.adapters.processes.child_process import child_environment, with_bundled_loader
+from etcdmesos.adapters.processes.reseed_programs import ProgramRunner, TemporaryEtcd, free_port
 from etcdmesos.certificates.contents import DAY, client_contents, member_contents, members_name
 from etcdmesos.cluster.queries.launch_config import compaction_options
 from etcdmesos.errors import BadUsage
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
-SECONDS = 10.0
+TRIAL_TIMEOUT = 10.0
 _UNIX_SOCKET_OPTIONS = (
     "--listen-peer-urls=unix://peers:1",
     "--listen-client-urls=unix://clients:1",
@@ -59,15 +59,15 @@ MEBIBYTE = 1024 * 1024
 LONG_ENTRIES_SINCE = (3, 5, 5)
 """Older versions write entries of more than 10 MiB to the log, and then can't read them at the next
 start (etcd issue 14114)."""
-LONGEST_REQUEST = 10 * MEBIBYTE - 1024
+OLD_ETCD_MAX_REQUEST_BYTES = 10 * MEBIBYTE - 1024
 """The request limit for those versions.  It leaves room for the log entry's overhead."""
-THROUGH_THE_PROXY = 4 * MEBIBYTE
+GRPC_PROXY_MAX_REQUEST_BYTES = 4 * MEBIBYTE
 """The largest request that `etcd grpc-proxy` accepts.  No option changes this limit."""
 _MAX_REQUEST_OPTION = "max-request-bytes"
 
 
 @frozen(kw_only=True)
-class Derived:
+class MemberSettings:
     """The settings from which the framework derives a member's other options."""
 
     memory: int = 0
@@ -85,7 +85,7 @@ class _TrialMember:
 
     etcd: Path
     version: tuple[int, ...]
-    derived: Derived
+    derived: MemberSettings
     options: Sequence[str]
     authority: Authority | None = None
 
@@ -123,7 +123,7 @@ class _TrialMember:
 
 
 def check_options(
-    etcd: Path, version: tuple[int, ...], options: Sequence[str], derived: Derived
+    etcd: Path, version: tuple[int, ...], options: Sequence[str], derived: MemberSettings
 ) -> None:
     """Raise BadUsage if this etcd cannot start, or restart, with a member's command line.
 
@@ -135,10 +135,13 @@ def check_options(
         # etcd checks this only after it has opened its data directory.
         if option.startswith("--auth-token=") and kind not in ("simple", "jwt"):
             raise BadUsage(f"-etcd-option={option[2:]}: must be simple, or begin with jwt")
-    if version < LONG_ENTRIES_SINCE and number(options, _MAX_REQUEST_OPTION) > LONGEST_REQUEST:
+    if (
+        version < LONG_ENTRIES_SINCE
+        and int_option(options, _MAX_REQUEST_OPTION) > OLD_ETCD_MAX_REQUEST_BYTES
+    ):
         raise BadUsage(
-            f"-etcd-option=max-request-bytes: must be at most {LONGEST_REQUEST} with etcd "
-            f"{format_version(version)}, which cannot restart after a larger request"
+            f"-etcd-option=max-request-bytes: must be at most {OLD_ETCD_MAX_REQUEST_BYTES} with "
+            f"etcd {format_version(version)}, which cannot restart after a larger request"
         )
 
 
@@ -147,7 +150,7 @@ def _check_command_line(member: _TrialMember) -> None:
     if not (problem := _startup_error(member)):
         return
     # Is it due to the operator's options, the derived ones, or this machine?
-    if _startup_error(evolve(member, options=(), derived=Derived())):
+    if _startup_error(evolve(member, options=(), derived=MemberSettings())):
         log.warning("could not test etcd on this machine", extra={"reason": problem})
     elif without_options := _startup_error(evolve(member, options=())):
         raise BadUsage(
@@ -162,7 +165,7 @@ def check_member(
     etcd: Path,
     version: tuple[int, ...],
     options: Sequence[str],
-    derived: Derived,
+    derived: MemberSettings,
     authority: Authority | None,
 ) -> None:
     """Raise BadUsage if a member would start but not serve with these options or this CA."""
@@ -213,10 +216,10 @@ def _run_member(trial: _TrialMember) -> str:
             (folder / AUTHORITIES).write_bytes(member_tls.authorities)
             key_file = stack.enter_context(in_memory(member_tls.key))
         key_fds = (int(Path(key_file).name),) if key_file else ()
-        programs = Programs(folder, threading.Event(), lambda: key_fds)
+        programs = ProgramRunner(folder, threading.Event(), lambda: key_fds)
         stack.callback(programs.close)
         command = [*trial.command(spec, "data", key_file), *_FAST_ELECTION]
-        running = stack.enter_context(programs.serving(command, spec.client_url))
+        running = stack.enter_context(programs.run_etcd(command, spec.client_url))
         return _response_error(running, spec, member_tls, scheduler_tls)
 
 
@@ -242,26 +245,31 @@ def _identities(authority: Authority) -> tuple[Identity, Identity]:
 
 
 def _response_error(
-    running: Running, spec: MemberSpec, member: Identity | None, scheduler_tls: Identity | None
+    running: TemporaryEtcd,
+    spec: MemberSpec,
+    member_tls: Identity | None,
+    scheduler_tls: Identity | None,
 ) -> str:
     """Poll the member's client and peer URLs, and return its exit reason or a persistent error.
 
     Return "" if the member serves.  Also return "" on a timeout, which proves nothing.
     """
     gateway = Gateway(
-        spec.client_url, SECONDS, tls_identity=(lambda: scheduler_tls) if scheduler_tls else None
+        spec.client_url,
+        TRIAL_TIMEOUT,
+        tls_identity=(lambda: scheduler_tls) if scheduler_tls else None,
     )
-    peer_identity = (lambda: member) if member else None
-    deadline = time.monotonic() + SECONDS
+    peer_identity = (lambda: member_tls) if member_tls else None
+    deadline = time.monotonic() + TRIAL_TIMEOUT
     failing_since = 0.0
     last_error = ""
     while time.monotonic() < deadline:
-        if exit_reason := running.ended(_POLL_SECONDS):
+        if exit_reason := running.wait_for_exit(_POLL_SECONDS):
             return exit_reason
         try:
             if gateway.status().leader:
                 gateway.list_members()
-                members_at(spec.peer_url, Deadline.of(SECONDS), peer_identity)
+                members_at_peer_url(spec.peer_url, Deadline.from_now(TRIAL_TIMEOUT), peer_identity)
                 return ""
             last_error = ""
         except (GatewayError, ValueError) as error:
@@ -277,16 +285,16 @@ def _response_error(
 
 def warnings(options: Sequence[str]) -> list[str]:
     """Return a warning if `options` allow larger requests than the gRPC proxy accepts."""
-    if number(options, _MAX_REQUEST_OPTION) <= THROUGH_THE_PROXY:
+    if int_option(options, _MAX_REQUEST_OPTION) <= GRPC_PROXY_MAX_REQUEST_BYTES:
         return []
     line = (
         f"etcd-mesos-proxy with -front=grpc-proxy refuses requests of more than "
-        f"{THROUGH_THE_PROXY} bytes: start it with -front=gateway"
+        f"{GRPC_PROXY_MAX_REQUEST_BYTES} bytes: start it with -front=gateway"
     )
     return [line]
 
 
-def number(options: Sequence[str], name: str) -> int:
+def int_option(options: Sequence[str], name: str) -> int:
     """Return the last value of the option `name`, or 0 if it is missing or not an integer."""
     assigned = [option.removeprefix(f"--{name}=") for option in options if f"--{name}=" in option]
     for base in (0, 8):  # Go reads a number that begins with 0 as octal
@@ -314,13 +322,13 @@ def _startup_error(member: _TrialMember) -> str:
 def _exit_error(command: Sequence[str], folder: str) -> str:
     """Run etcd, and return the error that it exits with.  Raises OSError and TimeoutExpired."""
     ended = subprocess.run(
-        through_loader(command),
+        with_bundled_loader(command),
         cwd=folder,
-        env=environment(os.environ),
+        env=child_environment(os.environ),
         capture_output=True,
         text=True,
         errors="replace",
-        timeout=SECONDS,
+        timeout=TRIAL_TIMEOUT,
         check=False,
     )
     return last_error_in_log(ended.stderr)

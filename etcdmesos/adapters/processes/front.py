@@ -27,10 +27,10 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 LOG_FILE = "front.log"
 
-CHECK_WITHIN = 3.0
+HEALTH_CHECK_TIMEOUT = 3.0
 """Seconds to wait for /health.  It performs a read, which an election can delay by 1 to 2 s."""
 
-_CLOSE_TIMEOUT = CHECK_WITHIN + 1.0
+_CLOSE_TIMEOUT = HEALTH_CHECK_TIMEOUT + 1.0
 
 _MAX_LINE_CHARS = 300
 
@@ -91,7 +91,7 @@ class FrontProcess(Port):
     def _check_health(self, command: CheckFront) -> Event:
         url = f"http://{self._address}/health"
         try:
-            with request("GET", url, limits=Limits(total=CHECK_WITHIN)) as response:
+            with request("GET", url, limits=Limits(total=HEALTH_CHECK_TIMEOUT)) as response:
                 body = response.body(_MAX_RESPONSE_BYTES)
                 healthy = front_is_healthy(
                     command.kind, response.status, body, has_users=command.has_users

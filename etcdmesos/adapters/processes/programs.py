@@ -8,7 +8,7 @@ import subprocess
 from functools import lru_cache
 from pathlib import Path
 
-from etcdmesos.adapters.processes.child_process import through_loader
+from etcdmesos.adapters.processes.child_process import with_bundled_loader
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.etcd.versions import OLDEST_SUPPORTED
 
@@ -16,22 +16,24 @@ VERSION_LIMIT = 10.0
 """Seconds that a program may take to print its version or help."""
 
 
-def binary(flag: str, given: str, name: str, beside: Path, *others: Path) -> Path:
+def find_binary(flag: str, explicit_path: str, name: str, beside: Path, *others: Path) -> Path:
     """Find the program `name` at `explicit_path`, or else in `beside`, on PATH or in `others`.
 
     Raises BadUsage, naming `flag`, if the program is missing or not readable and executable.
     """
     folders = (beside, *map(Path, filter(None, os.get_exec_path())), *others)
-    for candidate in [Path(given)] if given else [folder / name for folder in folders]:
+    for candidate in (
+        [Path(explicit_path)] if explicit_path else [folder / name for folder in folders]
+    ):
         if os.path.isfile(candidate):  # False in a folder that this user cannot enter
             if not os.access(candidate, os.R_OK | os.X_OK):
                 raise BadUsage(f"-{flag}={candidate}: must be readable and executable by this user")
             return candidate
-    where = given or f"{beside}/{name} or on PATH"
+    where = explicit_path or f"{beside}/{name} or on PATH"
     raise BadUsage(f"-{flag}: file not found at {where}")
 
 
-def restorer(
+def find_restore_tool(
     etcd: Path, version: tuple[int, ...], *, etcdutl_bin: str = "", etcdctl_bin: str = ""
 ) -> Path | None:
     """Find the program that restores snapshots for this etcd: etcdutl, or before 3.5 etcdctl.
@@ -44,7 +46,7 @@ def restorer(
     )
     flag = f"{name}-bin"
     try:
-        program = binary(flag, explicit_path, name, etcd.parent)
+        program = find_binary(flag, explicit_path, name, etcd.parent)
         if "--data-dir" not in _restore_help(program):
             raise BadUsage(f"-{flag}={program}: its `snapshot restore` does not support --data-dir")
     except BadUsage:
@@ -54,9 +56,9 @@ def restorer(
     return program
 
 
-def raises_revisions(restorer: Path) -> bool:
+def supports_bump_revision(tool: Path) -> bool:
     """Return whether the tool's `snapshot restore` has --bump-revision.  Raises Unavailable."""
-    return "--bump-revision" in _restore_help(restorer)
+    return "--bump-revision" in _restore_help(tool)
 
 
 def _restore_help(program: Path) -> str:
@@ -72,10 +74,10 @@ def _cached_restore_help(program: Path, _changed_at: int) -> str:
 
     `_changed_at` invalidates the cache for a new file.
     """
-    return help_of(program, "snapshot", "restore")
+    return read_help(program, "snapshot", "restore")
 
 
-def help_of(program: Path, *command: str) -> str:
+def read_help(program: Path, *command: str) -> str:
     """Return the help of `command`.  Raises OSError, and Unavailable when it takes too long."""
     result = _run(program, *command, "--help")
     return result.stdout + result.stderr
@@ -86,7 +88,7 @@ def _run(program: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 
     A timeout raises Unavailable, so that a slow program is not mistaken for a missing one.
     """
-    command = through_loader([str(program), *arguments])
+    command = with_bundled_loader([str(program), *arguments])
     try:
         return subprocess.run(
             command, capture_output=True, text=True, timeout=VERSION_LIMIT, check=False

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from etcdmesos.adapters.processes.child_process import CannotStart, ChildProcess, Ended
+from etcdmesos.adapters.processes.child_process import CannotStart, ChildProcess, ProcessExit
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.errors import last_error_in_log
 from etcdmesos.loggers import get_logger
@@ -26,7 +26,7 @@ from etcdmesos.statemachine.threads import WorkerClosed
 log = get_logger(__name__)
 
 LOG_FILE = "reseed.log"
-STOP_WITHIN = 10.0
+STOP_TIMEOUT = 10.0
 _POLL_SECONDS = 0.05
 
 _PRIVATE_LOOPBACK = "127.77.77.77"
@@ -37,7 +37,7 @@ clients.
 """
 _CLEAN_EXIT_STATUSES = (0, -signal.SIGTERM)
 
-End = queue.SimpleQueue[Ended | CannotStart]
+ExitQueue = queue.SimpleQueue[ProcessExit | CannotStart]
 """Receives a program's exit, or its failure to start."""
 
 
@@ -46,17 +46,17 @@ class Cancelled(EtcdMesosError):
 
 
 @frozen
-class Running:
+class TemporaryEtcd:
     """A handle to a running temporary etcd."""
 
     client_url: str
-    ended: Callable[[float], str]
+    wait_for_exit: Callable[[float], str]
     """Waits up to the given seconds, and returns the exit reason, or "" if etcd still runs."""
     stop: Callable[[], None] = lambda: None
     """Stops etcd gracefully, so that it flushes its data.  Raises CannotStart if that fails."""
 
 
-class Programs:
+class ProgramRunner:
     """Runs cancellable helper programs in a sandbox, one at a time."""
 
     def __init__(
@@ -76,7 +76,7 @@ class Programs:
         )
         self._run_number = 0
 
-    def go_on(self) -> None:
+    def raise_if_cancelled(self) -> None:
         """Raise Cancelled if the current operation has been cancelled."""
         if self._cancelled.is_set():
             raise Cancelled("stopped before it finished")
@@ -100,20 +100,20 @@ class Programs:
                     raise Cancelled("stopped before it finished")
                 raise CannotStart(f"{program.name} did not exit within {seconds:g} s")
             result = _poll_exit(exits, _POLL_SECONDS)
-            if isinstance(result, Ended) and result.wait_status == 0:
+            if isinstance(result, ProcessExit) and result.wait_status == 0:
                 return
             failure = _describe_exit(result, _last_line)
         raise CannotStart(f"{program.name}: {failure}")
 
     @contextmanager
-    def copy_of(
+    def run_etcd_on_copy(
         self,
         etcd: str,
         data_directory: str,
         name: str,
         ports: Sequence[int] = (),
         tls: Sequence[str] = (),
-    ) -> Iterator[Running]:
+    ) -> Iterator[TemporaryEtcd]:
         """Run a single-member etcd on a copy of a member's data, listening only on loopback.
 
         `ports` are the client and peer ports, by default any free ones.  With
@@ -144,14 +144,14 @@ class Programs:
             "--log-outputs=stderr",
             *tls,
         ]
-        with self.serving(command, client_url) as running:
+        with self.run_etcd(command, client_url) as running:
             yield running
 
     @contextmanager
-    def serving(self, command: Sequence[str], client_url: str) -> Iterator[Running]:
+    def run_etcd(self, command: Sequence[str], client_url: str) -> Iterator[TemporaryEtcd]:
         """Start etcd with `command`, and stop it when the `with` block ends."""
         exits = self._start(command)
-        results: list[Ended | CannotStart] = []
+        results: list[ProcessExit | CannotStart] = []
 
         def wait_for_exit(seconds: float) -> str:
             if not results and (result := _poll_exit(exits, seconds)) is not None:
@@ -160,28 +160,28 @@ class Programs:
 
         def stop() -> None:
             self._child.signal(self._run_number, signal.SIGTERM)
-            reason = wait_for_exit(STOP_WITHIN) or f"did not exit within {STOP_WITHIN:g} s"
+            reason = wait_for_exit(STOP_TIMEOUT) or f"did not exit within {STOP_TIMEOUT:g} s"
             # After a graceful shutdown, etcd kills itself with the signal that it received.
             if not (
                 results
-                and isinstance(results[0], Ended)
+                and isinstance(results[0], ProcessExit)
                 and results[0].wait_status in _CLEAN_EXIT_STATUSES
             ):
                 raise CannotStart(f"the temporary etcd {reason}")
 
         try:
-            yield Running(client_url, wait_for_exit, stop)
+            yield TemporaryEtcd(client_url, wait_for_exit, stop)
         finally:
             if not results:
                 self._child.signal(self._run_number, signal.SIGTERM)
-                if not wait_for_exit(STOP_WITHIN):
+                if not wait_for_exit(STOP_TIMEOUT):
                     self._kill(exits)
 
-    def _start(self, command: Sequence[str]) -> End:
+    def _start(self, command: Sequence[str]) -> ExitQueue:
         """Start `command` in the background, and return the queue that will receive its exit."""
         self._run_number += 1
         run = self._run_number
-        exits: End = queue.SimpleQueue()
+        exits: ExitQueue = queue.SimpleQueue()
 
         def run_child() -> None:
             try:
@@ -195,8 +195,8 @@ class Programs:
             raise CannotStart("the executor is shutting down") from None
         return exits
 
-    def _kill(self, exits: End) -> None:
-        deadline = time.monotonic() + STOP_WITHIN
+    def _kill(self, exits: ExitQueue) -> None:
+        deadline = time.monotonic() + STOP_TIMEOUT
         while time.monotonic() < deadline:
             # Repeat the signal, because the program may not have started yet.
             self._child.signal(self._run_number, signal.SIGKILL)
@@ -209,14 +209,16 @@ def _ignore_pid(_pid: int) -> None:
     """Do nothing.  Callers only wait for the exit."""
 
 
-def _poll_exit(exits: End, seconds: float) -> Ended | CannotStart | None:
+def _poll_exit(exits: ExitQueue, seconds: float) -> ProcessExit | CannotStart | None:
     try:
         return exits.get(timeout=seconds)
     except queue.Empty:
         return None
 
 
-def _describe_exit(result: Ended | CannotStart | None, find_error: Callable[[str], str]) -> str:
+def _describe_exit(
+    result: ProcessExit | CannotStart | None, find_error: Callable[[str], str]
+) -> str:
     """Describe a program's exit, with the error from its log.  Return "" if it still runs."""
     if result is None:
         return ""

@@ -16,7 +16,7 @@ from typing import Any
 
 from etcdmesos.adapters.certificates.chain import client_expiry
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
-from etcdmesos.adapters.etcd.http import ANSWER_BYTES_MAX, host_and_port
+from etcdmesos.adapters.etcd.http import DEFAULT_MAX_RESPONSE_BYTES, host_and_port
 from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.versions import has_linearizable_member_list
@@ -203,4 +203,4 @@ class Probe:
     def _request(self, method: str, path: str, body: bytes | None = None) -> tuple[int, bytes]:
         self._http.request(method, path, body, _HEADERS)
         with self._http.getresponse() as response:
-            return response.status, response.read(ANSWER_BYTES_MAX)
+            return response.status, response.read(DEFAULT_MAX_RESPONSE_BYTES)

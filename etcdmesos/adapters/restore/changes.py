@@ -27,13 +27,13 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 _wall_clock = time.time  # noqa: TID251
 
 
-def found_in_memory(command: FindChanges, recent: Segment | None) -> ChangesFound:
+def find_changes_in_memory(command: FindChanges, recent: Segment | None) -> ChangesFound:
     """Report the revisions after `command.after` in `recent`, the log's part in memory."""
     continuation = _continuation_in_memory(command.cluster_id, command.after, recent)
     return ChangesFound(cluster_id=command.cluster_id, found=continuation)
 
 
-def found_at_target(
+def find_changes_at_target(
     command: FindStoredChanges, repository: BackupRepository, recent: Segment | None
 ) -> ChangesFound:
     """Report how far the change log continues after `command.after`, and any damage in it.
@@ -133,11 +133,11 @@ class ChangesPort(Port):
 
     def _carry_out(self, command: Command) -> Event:
         if isinstance(command, FindChanges):
-            return found_in_memory(command, self._recent())
+            return find_changes_in_memory(command, self._recent())
         if isinstance(command, FindStoredChanges):
-            return found_at_target(command, self._repository(), self._recent())
+            return find_changes_at_target(command, self._repository(), self._recent())
         assert isinstance(command, PublishChanges)
-        path = self._relay.lend(lambda: self._read(command), seconds=command.seconds)
+        path = self._relay.publish(lambda: self._read(command), seconds=command.seconds)
         url = pinned(self._address + path, self._certificate)
         return ChangesPublished(after=command.after, last=command.last, url=url)
 

@@ -33,7 +33,7 @@ Builder = Callable[[Plan, float], Rebuilt]
 """Builds the snapshot for a point in time, like `rebuild`, and keeps it."""
 
 
-def checked(
+def check_restore_source(
     command: CheckBackup,
     repository: BackupRepository,
     try_restore: Tester | None = None,
@@ -84,7 +84,7 @@ def _verified_point(
     seconds = command.seconds + base.size / MIN_TRANSFER_BYTES_PER_SECOND
     try:
         if plan.revision and build is not None:
-            return moved(plan, build(plan, seconds))
+            return point_of_rebuilt(plan, build(plan, seconds))
         if try_restore is None or not try_restore(base, seconds):
             repository.check(base, seconds=seconds)
     except NotThere as error:  # an index may still list a deleted file
@@ -94,7 +94,7 @@ def _verified_point(
     return evolve(point_of(base), without_alarms=base.name in repository.with_alarms)
 
 
-def moved(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
+def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
     """Return the restore point for a snapshot that was built with the change log."""
     return evolve(
         point_of(plan.base),

@@ -52,7 +52,7 @@ class RestorePort(Port):
 
     def _interrupt_commands(self) -> None:
         self._snapshots.cancel()
-        self._relay.end()
+        self._relay.revoke()
 
     def submit(self, command: Command, /) -> None:
         """Queue a command, but execute UnpublishSnapshot at once.
@@ -60,7 +60,7 @@ class RestorePort(Port):
         The relay is shared, so a delayed call could revoke a newer URL of the ChangesPort.
         """
         if isinstance(command, UnpublishSnapshot):
-            self._relay.end()
+            self._relay.revoke()
             self._post(CommandDone(command=command))
         else:
             super().submit(command)
@@ -69,6 +69,6 @@ class RestorePort(Port):
         if isinstance(command, CheckBackup):
             return self._snapshots.check(command)
         assert isinstance(command, PublishSnapshot)
-        point, read = self._snapshots.reading(command.point, command.seconds, command.room)
-        url = self._address + self._relay.lend(read, seconds=command.seconds)
+        point, read = self._snapshots.reader_for(command.point, command.seconds, command.room)
+        url = self._address + self._relay.publish(read, seconds=command.seconds)
         return SnapshotPublished(point=point, url=pinned(url, self._certificate))

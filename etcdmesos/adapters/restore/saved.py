@@ -21,15 +21,15 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.drill import Tools as Tools
-from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
+from etcdmesos.adapters.backups.rebuild import NotInSnapshot, rewind_snapshot
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in
 from etcdmesos.adapters.http.client import BLOCK_BYTES
-from etcdmesos.adapters.processes.child_process import environment, through_loader
-from etcdmesos.adapters.processes.reseed_programs import Programs
+from etcdmesos.adapters.processes.child_process import child_environment, with_bundled_loader
+from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
 from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX, Manifest, is_backup_name
 from etcdmesos.backups.moment import Moment
@@ -47,11 +47,11 @@ from etcdmesos.errors import EtcdMesosError
 
 STATUS_SECONDS = 120.0
 """The timeout for `etcdutl snapshot status`."""
-NAME = "saved"
+MEMBER_NAME = "saved"
 _WAL_DIR = Path("member") / "wal"
 
 
-class NotSaved(EtcdMesosError):
+class UnusableSource(EtcdMesosError):
     """A local path cannot be restored, and retrying does not help.
 
     The message follows the path.
@@ -102,7 +102,7 @@ def source_at(path: Path) -> Source | None:
     return Source(name=name) if is_backup_name(name) else None
 
 
-def open_saved(
+def open_local_snapshot(
     path: Path,
     *,
     etcd: Path,
@@ -120,13 +120,13 @@ def open_saved(
     if path.is_dir():
         return _snapshot_from_data_dir(path, etcd, cancelled)
     if not path.is_file():
-        raise NotSaved("is neither a snapshot nor a data directory on this scheduler's host")
+        raise UnusableSource("is neither a snapshot nor a data directory on this scheduler's host")
     try:
         with in_plaintext(path, keys, recipients=recipients) as plain:
             revision = _snapshot_revision(tool, plain)
             content = plain.open("rb")
     except age.NotDecrypted as error:
-        raise NotSaved(str(error)) from None
+        raise UnusableSource(str(error)) from None
     try:
         return _snapshot_from_file(path, content, revision)
     except BaseException:
@@ -137,9 +137,9 @@ def open_saved(
 def _snapshot_from_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
     snapshot_hash = SnapshotHash()
     for block in _blocks(content.fileno()):
-        snapshot_hash.take(block)
-    if not snapshot_hash.sound:
-        raise NotSaved("is not a complete snapshot: its integrity hash is missing or wrong")
+        snapshot_hash.update(block)
+    if not snapshot_hash.is_intact:
+        raise UnusableSource("is not a complete snapshot: its integrity hash is missing or wrong")
     point = RestorePoint(
         name=str(path),
         revision=revision,
@@ -154,14 +154,14 @@ def _snapshot_from_file(path: Path, content: IO[bytes], revision: int) -> Snapsh
 def _snapshot_from_data_dir(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
     """Take a snapshot of a temporary copy of the data directory `path`."""
     if not (path / _WAL_DIR).is_dir():
-        raise NotSaved(f"is not a data directory: it has no {_WAL_DIR}")
+        raise UnusableSource(f"is not a data directory: it has no {_WAL_DIR}")
     taken_at = max(wal_file.stat().st_mtime for wal_file in (path / _WAL_DIR).iterdir())
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-restore-") as folder:
-        programs = Programs(Path(folder), cancelled)
+        programs = ProgramRunner(Path(folder), cancelled)
         try:
             file = Path(folder) / "snapshot.db"
             copied = Path(folder) / "copy"
-            saved = snapshot_of_copy(programs, str(etcd), path, copied, NAME, file)
+            saved = snapshot_of_copy(programs, str(etcd), path, copied, MEMBER_NAME, file)
         finally:
             programs.close()
         content = file.open("rb")  # stays readable after the folder is deleted
@@ -180,8 +180,8 @@ def _snapshot_revision(tool: Path, path: Path) -> int:
     """Return a snapshot's newest revision, according to `snapshot status`."""
     try:
         result = subprocess.run(
-            through_loader([str(tool), "snapshot", "status", str(path), "--write-out=json"]),
-            env={**environment(os.environ), "ETCDCTL_API": "3"},
+            with_bundled_loader([str(tool), "snapshot", "status", str(path), "--write-out=json"]),
+            env={**child_environment(os.environ), "ETCDCTL_API": "3"},
             capture_output=True,
             text=True,
             timeout=STATUS_SECONDS,
@@ -190,11 +190,11 @@ def _snapshot_revision(tool: Path, path: Path) -> int:
         return int(json.loads(result.stdout)["revision"])
     except (ValueError, KeyError, TypeError):
         last_line = result.stderr.strip().splitlines()[-1:] or ["it printed nothing"]
-        raise NotSaved(
+        raise UnusableSource(
             f"is not a snapshot, according to {tool.name}: {last_line[0][-200:]}"
         ) from None
     except subprocess.TimeoutExpired:
-        raise NotSaved(f"could not be checked within {STATUS_SECONDS:g} s") from None
+        raise UnusableSource(f"could not be checked within {STATUS_SECONDS:g} s") from None
 
 
 def _blocks(descriptor: int) -> Iterator[bytes]:
@@ -204,15 +204,15 @@ def _blocks(descriptor: int) -> Iterator[bytes]:
         yield block
 
 
-def set_back(snapshot: Snapshot, at: Moment, folder: Path) -> Snapshot:
+def rewind(snapshot: Snapshot, at: Moment, folder: Path) -> Snapshot:
     """Return `snapshot` at an earlier revision, built in `folder`.  Raises UnusableSource."""
     original, result = folder / "whole.db", folder / "result.db"
     with original.open("wb") as file:
         file.writelines(_blocks(snapshot.content.fileno()))
     try:
-        written = move_back(original, result, at)
+        written = rewind_snapshot(original, result, at)
     except NotInSnapshot as error:
-        raise NotSaved(str(error)) from None
+        raise UnusableSource(str(error)) from None
     point = evolve(
         snapshot.point,
         revision=written.revision,

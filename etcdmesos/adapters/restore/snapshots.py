@@ -15,19 +15,19 @@ from attrs import evolve
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
-from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
-from etcdmesos.adapters.backups.repository import BackupRepository, named
+from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip_snapshot
+from etcdmesos.adapters.backups.repository import BackupRepository, file_url_path
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.http.artifacts import Reading
-from etcdmesos.adapters.restore.checking import checked, moved
+from etcdmesos.adapters.http.artifacts import SnapshotOpener
+from etcdmesos.adapters.restore.checking import check_restore_source, point_of_rebuilt
 from etcdmesos.adapters.restore.saved import (
-    NotSaved,
     Snapshot,
+    UnusableSource,
     backup_at,
-    open_saved,
-    set_back,
+    open_local_snapshot,
+    rewind,
     source_at,
 )
 from etcdmesos.backups.changes import Segment
@@ -64,7 +64,7 @@ class Snapshots:
         tools: Tools,
         opener: Callable[[], Target] | None,
         cluster: str,
-        elsewhere: Callable[[str], Target] | None = None,
+        open_url: Callable[[str], Target] | None = None,
         keys: age.PrivateKeys = age.NO_KEYS,
         recent: Callable[[], Segment | None] = lambda: None,
         cache: CatalogueCache | None = None,
@@ -78,7 +78,7 @@ class Snapshots:
         self._tools = tools
         self._opener = opener
         self._cluster = cluster
-        self._open_url = elsewhere
+        self._open_url = open_url
         self._keys = keys
         self._cache = cache
         self._recent = recent
@@ -108,9 +108,9 @@ class Snapshots:
             point = self._build_stripped(point, command.seconds, command.room).point
         return evolve(result, point=point)
 
-    def reading(
-        self, point: RestorePoint, seconds: float, room: int
-    ) -> tuple[RestorePoint, Reading]:
+    def reader_for(
+        self, point: RestorePoint, seconds: float, max_bytes: int
+    ) -> tuple[RestorePoint, SnapshotOpener]:
         """Return `point` and a function that opens its snapshot.
 
         If another scheduler has built the snapshot, it is built again, and the returned point may
@@ -120,14 +120,14 @@ class Snapshots:
             return point, partial(self._read, Source(name=point.name), seconds)
         snapshot = self._cached
         if snapshot is None or _content_key(snapshot.point) != _content_key(point):
-            snapshot = self._recreate(point, seconds, room)
+            snapshot = self._recreate(point, seconds, max_bytes)
         return evolve(snapshot.point, closed=point.closed), snapshot.read
 
     @contextlib.contextmanager
-    def copy(self, point: RestorePoint, seconds: float, room: int) -> Iterator[Path]:
+    def temporary_copy(self, point: RestorePoint, seconds: float, max_bytes: int) -> Iterator[Path]:
         """Yield the snapshot of `point` as a file, in a temporary folder with space for another."""
-        point, read = self.reading(
-            point, seconds + point.size / MIN_TRANSFER_BYTES_PER_SECOND, room
+        point, read = self.reader_for(
+            point, seconds + point.size / MIN_TRANSFER_BYTES_PER_SECOND, max_bytes
         )
         with private_folder(self._tools.folder, point.size) as folder:
             path = folder / "copy.db"
@@ -135,12 +135,12 @@ class Snapshots:
                 file.writelines(blocks)
             yield path
 
-    def _build_stripped(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
+    def _build_stripped(self, point: RestorePoint, seconds: float, max_bytes: int) -> Snapshot:
         """Build and cache the snapshot of `point` without alarms, and without leases if asked."""
         original = evolve(point, without_leased=False, without_alarms=False)
-        with self.copy(original, seconds, room) as original_path:
+        with self.temporary_copy(original, seconds, max_bytes) as original_path:
             path = original_path.with_name("stripped.db")
-            rebuilt = strip(original_path, path, leases=point.without_leased)
+            rebuilt = strip_snapshot(original_path, path, leases=point.without_leased)
             point = evolve(point, size=rebuilt.size, sha256=rebuilt.sha256)
             if rebuilt.caveat not in point.caveat:  # another scheduler may have added it
                 point = evolve(
@@ -184,7 +184,7 @@ class Snapshots:
         self._replace_cached(None)
         try_restore = partial(self._try_backup, command, repository)
         build = partial(self._build, command, repository)
-        return checked(command, repository, try_restore, build, self._recent())
+        return check_restore_source(command, repository, try_restore, build, self._recent())
 
     def _update_cached_point(self, result: BackupChecked | BackupDamaged) -> None:
         """Label the cached snapshot with the restore point that the controller will ask for."""
@@ -202,8 +202,8 @@ class Snapshots:
         base = plan.base
         with private_folder(self._tools.folder, base.size) as folder:
             path = folder / "snapshot.db"
-            rebuilt = rebuild(repository, plan, path, seconds=seconds, room=command.room)
-            snapshot = Snapshot(point=moved(plan, rebuilt), content=path.open("rb"))
+            rebuilt = rebuild(repository, plan, path, seconds=seconds, max_bytes=command.room)
+            snapshot = Snapshot(point=point_of_rebuilt(plan, rebuilt), content=path.open("rb"))
         self._replace_cached(snapshot)
         expected = base.data_hash if command.source.newest and not plan.exact else None
         trial = partial(
@@ -256,7 +256,7 @@ class Snapshots:
     def _check_local_path(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
         """Check the snapshot file or data directory that the command names on this host."""
         source = command.source
-        file = named(command.source.path)
+        file = file_url_path(command.source.path)
         try:
             if str(file) in command.refused:
                 raise NoSuchBackup("there is no older backup")
@@ -272,7 +272,7 @@ class Snapshots:
             )
             self._run_trial(command, point.etcd_version, trial)
             return BackupChecked(source=source, point=point)
-        except (NotSaved, NotRestorable) as error:
+        except (UnusableSource, NotRestorable) as error:
             return BackupDamaged(source=source, name=str(file), reason=str(error))
         except DamagedBackup as error:
             file = file.with_name(error.name + SNAPSHOT_SUFFIX)
@@ -319,8 +319,8 @@ class Snapshots:
     ) -> Snapshot:
         """Open and cache a local snapshot or data directory, rewound to `at` if that is set."""
         if self._tools.restorer is None:
-            raise NotSaved("cannot be checked without etcdutl (before etcd 3.5: etcdctl)")
-        opened = open_saved(
+            raise UnusableSource("cannot be checked without etcdutl (before etcd 3.5: etcdctl)")
+        opened = open_local_snapshot(
             file,
             etcd=self._tools.etcd,
             tool=self._tools.restorer,
@@ -334,20 +334,20 @@ class Snapshots:
         self._replace_cached(opened)
         if at is not None and at != END:
             with private_folder(self._tools.folder, opened.point.size) as folder:
-                opened = set_back(opened, at, folder)
+                opened = rewind(opened, at, folder)
             self._replace_cached(opened)
         return opened
 
-    def _recreate(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
+    def _recreate(self, point: RestorePoint, seconds: float, max_bytes: int) -> Snapshot:
         """Build the snapshot of a point that is not cached, as after a scheduler failover."""
         if _is_stripped(point):
-            return self._build_stripped(point, seconds, room)
+            return self._build_stripped(point, seconds, max_bytes)
         if point.moment is None:
             return self._open_local(
                 Path(point.path), backup_at(Path(point.path), _wall_clock, Request())
             )
         source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
-        command = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=room)
+        command = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=max_bytes)
         result = self._check_source(command)
         if isinstance(result, BackupDamaged):
             raise NoSuchBackup(f"{result.name} {result.reason}".strip())

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.adapters.sandbox import wal
-from etcdmesos.adapters.sandbox.files import copy_file, size_of
+from etcdmesos.adapters.sandbox.files import copy_file, disk_usage
 from etcdmesos.etcd.disk_budget import disk_needed_to_run
 from etcdmesos.executor.model import LogEnd
 
@@ -24,12 +24,12 @@ _ADD, _REMOVE = 0, 1
 """Types of membership changes."""
 
 
-def bytes_to_run(data: Path, *, link: bool) -> int:
+def bytes_needed_for_copy(data: Path, *, link: bool) -> int:
     """Return the disk space that etcd needs to run on a copy of `data`.  Raises OSError.
 
     With `link`, the write-ahead log is linked instead of copied, and does not count.
     """
-    wal_bytes = 0 if link else size_of(data / wal.FOLDER)
+    wal_bytes = 0 if link else disk_usage(data / wal.FOLDER)
     return disk_needed_to_run(sum(file.stat().st_size for file in _state_files(data))) + wal_bytes
 
 
@@ -47,10 +47,10 @@ def copy_committed(
     With `link`, the completed files of the log are linked instead.  etcd never writes to those, but
     it locks them, which needs write permission.  Raises UnreadableLog, StreamFailed and OSError.
     """
-    last_file, last_record = next(wal.backwards(data), (None, None))
+    last_file, last_record = next(wal.read_backwards(data), (None, None))
     if last_file is None or last_record is None:
         raise wal.UnreadableLog("the write-ahead log is empty")
-    completed = [file for file in wal.files_of(data) if file < last_file]
+    completed = [file for file in wal.log_files(data) if file < last_file]
     target.mkdir(mode=0o700)
     for file in (*_state_files(data), *completed, last_file):
         destination = target / file.relative_to(data)
@@ -64,7 +64,7 @@ def copy_committed(
     os.truncate(log, last_record.end)
     with open(log, "ab") as appended:
         for kind, record in _records_to_append(data, wal.read_log_end(data)):
-            frame, crc = wal.framed(kind, record, crc)
+            frame, crc = wal.encode_frame(kind, record, crc)
             appended.write(frame)
             raise_if_cancelled()
 
@@ -118,9 +118,9 @@ def _removes_member(entry: wal.Entry, member_id: int) -> bool:
 def _uncommitted_entries(data: Path, end: LogEnd) -> Iterator[wal.Entry]:
     """Yield the entries above the commit index, newest first.  Skip overwritten entries."""
     next_index = end.last_index
-    for _, record in wal.backwards(data):
+    for _, record in wal.read_backwards(data):
         if next_index <= end.commit_index:
             return
-        if record.kind == wal.ENTRY and (entry := wal.entry_in(record)).position == next_index:
+        if record.kind == wal.ENTRY and (entry := wal.parse_entry(record)).position == next_index:
             yield entry
             next_index -= 1

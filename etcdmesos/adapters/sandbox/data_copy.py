@@ -22,14 +22,14 @@ from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, last_transaction
 from etcdmesos.adapters.etcd_files.facts import facts_in
 from etcdmesos.adapters.processes.child_process import CannotStart
-from etcdmesos.adapters.processes.reseed_programs import Programs
-from etcdmesos.adapters.sandbox.committed_copy import bytes_to_run, copy_committed
+from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
+from etcdmesos.adapters.sandbox.committed_copy import bytes_needed_for_copy, copy_committed
 from etcdmesos.adapters.sandbox.files import (
     copy_file,
+    disk_usage,
     move,
-    need_room,
-    size_of,
-    write_whole,
+    require_free_space,
+    write_atomically,
 )
 from etcdmesos.etcd.bbolt import NotReadable
 from etcdmesos.etcd.members import MemberHealth
@@ -38,19 +38,19 @@ from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 log = get_logger(__name__)
 
-STATUS_WITHIN = 2.0
-IDLE_WITHIN = 10.0
+STATUS_TIMEOUT = 2.0
+SNAPSHOT_IDLE_TIMEOUT = 10.0
 """Seconds for which a snapshot stream may stall."""
-SNAPSHOT_WITHIN = 3600.0
+SNAPSHOT_TIMEOUT = 3600.0
 COPY_SERVES_WITHIN = 120.0
 """Seconds for the temporary etcd to start serving, besides the time to read its data."""
-COPY_LOOK_EVERY = 0.02
+COPY_POLL_SECONDS = 0.02
 DATABASE = "member/snap/db"
 """The database's path within a data directory."""
 
 
 @frozen(kw_only=True)
-class Saved:
+class WrittenSnapshot:
     """The size, checksum and revision of a snapshot file."""
 
     size: int
@@ -66,19 +66,19 @@ def save_snapshot(
     user_token: str = "",
     tls_identity: IdentityProvider | None = None,
     data: Path | None = None,
-) -> Saved:
+) -> WrittenSnapshot:
     """Write a snapshot of the running etcd to `file`.  `status` is its latest Status.
 
     If its data directory `data` is known, try to copy the database instead of streaming it.  Raises
     SnapshotFailed, SandboxError or OSError, and then leaves no file.
     """
     file.parent.mkdir(parents=True, exist_ok=True)
-    need_room(file.parent, status.db_size)
+    require_free_space(file.parent, status.db_size)
     open_stream = partial(
         LiveSnapshot,
         client_url,
-        idle_seconds=IDLE_WITHIN,
-        seconds=SNAPSHOT_WITHIN,
+        idle_seconds=SNAPSHOT_IDLE_TIMEOUT,
+        seconds=SNAPSHOT_TIMEOUT,
         user_token=user_token,
         tls_identity=tls_identity,
     )
@@ -88,11 +88,11 @@ def save_snapshot(
         if saved := _copy_if_idle(data / DATABASE, file, status.revision):
             return saved
     with open_stream() as snapshot:
-        write_whole(file, snapshot)
-    return Saved(size=snapshot.size, sha256=snapshot.sha256, revision=status.revision)
+        write_atomically(file, snapshot)
+    return WrittenSnapshot(size=snapshot.size, sha256=snapshot.sha256, revision=status.revision)
 
 
-def _copy_if_idle(database: Path, file: Path, revision: int) -> Saved | None:
+def _copy_if_idle(database: Path, file: Path, revision: int) -> WrittenSnapshot | None:
     """Create a snapshot by copying a running etcd's database, which is cheaper than streaming.
 
     Return None if the database changes during the copy, is unreadable, or is not at `revision`.
@@ -117,7 +117,7 @@ def _copy_if_idle(database: Path, file: Path, revision: int) -> Saved | None:
 
 
 def snapshot_of_copy(
-    programs: Programs,
+    programs: ProgramRunner,
     etcd: str,
     data: Path,
     target: Path,
@@ -127,7 +127,7 @@ def snapshot_of_copy(
     tls: Sequence[str] = (),
     tls_identity: IdentityProvider | None = None,
     link: bool = False,
-) -> Saved:
+) -> WrittenSnapshot:
     """Write a snapshot of the data directory, with its whole log applied, to `file`.
 
     A temporary etcd applies the log to a copy at `target`.  The snapshot is built from that copy's
@@ -137,13 +137,17 @@ def snapshot_of_copy(
     Raises CannotStart, Cancelled, SandboxError, UnreadableLog and OSError.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
-    need_room(target.parent, bytes_to_run(data, link=link))
+    require_free_space(target.parent, bytes_needed_for_copy(data, link=link))
     try:
-        copy_committed(data, target, programs.go_on, link=link)
-        with programs.copy_of(etcd, str(target), name, ports, tls) as running:
-            timeout = COPY_SERVES_WITHIN + size_of(data) / COPY_BYTES_PER_SECOND
+        copy_committed(data, target, programs.raise_if_cancelled, link=link)
+        with programs.run_etcd_on_copy(etcd, str(target), name, ports, tls) as running:
+            timeout = COPY_SERVES_WITHIN + disk_usage(data) / COPY_BYTES_PER_SECOND
             status = _wait_until_serving(
-                running.client_url, running.ended, programs.go_on, tls_identity, timeout
+                running.client_url,
+                running.wait_for_exit,
+                programs.raise_if_cancelled,
+                tls_identity,
+                timeout,
             )
             running.stop()
         return _database_to_snapshot(target / DATABASE, file, status.revision)
@@ -151,7 +155,7 @@ def snapshot_of_copy(
         shutil.rmtree(target, ignore_errors=True)
 
 
-def _database_to_snapshot(database: Path, file: Path, revision: int) -> Saved:
+def _database_to_snapshot(database: Path, file: Path, revision: int) -> WrittenSnapshot:
     """Turn a copy of a database into the snapshot `file`: its pages, followed by their hash."""
     with open(database, "r+b") as content:
         meta = last_transaction(content.fileno())
@@ -163,7 +167,7 @@ def _database_to_snapshot(database: Path, file: Path, revision: int) -> Saved:
     # The returned checksum covers the whole file, including the appended hash.
     hasher.update(hasher.digest())
     move(database, file)
-    return Saved(size=size, sha256=hasher.hexdigest(), revision=revision)
+    return WrittenSnapshot(size=size, sha256=hasher.hexdigest(), revision=revision)
 
 
 def _wait_until_serving(
@@ -175,14 +179,14 @@ def _wait_until_serving(
 ) -> MemberHealth:
     """Wait until the temporary etcd has elected itself, and return its Status."""
     deadline = time.monotonic() + timeout
-    gateway = Gateway(client_url, STATUS_WITHIN, tls_identity=tls_identity)
+    gateway = Gateway(client_url, STATUS_TIMEOUT, tls_identity=tls_identity)
     while time.monotonic() < deadline:
         try:
             if (status := gateway.status()).leader:
                 return status
         except GatewayError:
             log.debug("the temporary etcd does not answer yet")
-        if exit_reason := wait_for_exit(COPY_LOOK_EVERY):
+        if exit_reason := wait_for_exit(COPY_POLL_SECONDS):
             raise CannotStart(f"the temporary etcd: {exit_reason}")
         raise_if_cancelled()
     raise CannotStart(f"the temporary etcd did not serve within {timeout:.0f} s")

@@ -17,7 +17,12 @@ from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.processes.reseed_programs import Cancelled
-from etcdmesos.adapters.sandbox.files import NotInSandbox, need_room, sha256_of, write_whole
+from etcdmesos.adapters.sandbox.files import (
+    SandboxError,
+    require_free_space,
+    sha256_of,
+    write_atomically,
+)
 from etcdmesos.executor.commands import FetchSnapshot
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import SavedSnapshot, Tool
@@ -29,14 +34,14 @@ LIMITS = Limits(idle=10.0, total=120.0)
 (`Settings.seed_limit`)."""
 
 
-AGAIN, AGAIN_MOST = 0.2, 2.0
+FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS = 0.2, 2.0
 """The delay between download attempts, which doubles up to the maximum."""
 
 
 _MAX_TOOL_BYTES = 512 * 1024 * 1024
 
 
-def obtain(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
+def ensure_tool(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
     """Return the tool's path in the sandbox, and download the tool first if necessary.
 
     Failed requests are retried for a while.  Otherwise a short outage of the server would rule out
@@ -48,33 +53,33 @@ def obtain(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
         if candidate.exists() and sha256_of(candidate) == tool.sha256:
             return candidate
     deadline = time.monotonic() + LIMITS.total
-    pause = AGAIN
+    pause = FIRST_RETRY_SECONDS
     while True:
         try:
-            write_whole(path, _tool_blocks(tool, cancelled), mode=0o700, durable=False)
+            write_atomically(path, _tool_blocks(tool, cancelled), mode=0o700, durable=False)
             return path
         except RequestFailed as error:
             if time.monotonic() + pause > deadline:
-                raise NotInSandbox(f"{tool.url} cannot be fetched: {error}") from error
+                raise SandboxError(f"{tool.url} cannot be fetched: {error}") from error
             log.info("retrying the download", extra={"seconds": pause, "reason": str(error)})
         if cancelled.wait(pause):
             raise Cancelled("stopped before it finished")
-        pause = min(2 * pause, AGAIN_MOST)
+        pause = min(2 * pause, MAX_RETRY_SECONDS)
 
 
-def fetch_ahead(tool: Tool, sandbox: Path, closing: threading.Event) -> None:
+def prefetch_tool(tool: Tool, sandbox: Path, closing: threading.Event) -> None:
     """Download the tool before it is needed.  This may run concurrently with `ensure_tool`.
 
     Raises SandboxError, RequestFailed, and Cancelled soon after `closing` is set.
     """
     path = _prefetch_path(tool, sandbox)
     if not path.exists() or sha256_of(path) != tool.sha256:
-        write_whole(path, _tool_blocks(tool, closing), mode=0o700, durable=False)
+        write_atomically(path, _tool_blocks(tool, closing), mode=0o700, durable=False)
 
 
 def _prefetch_path(tool: Tool, sandbox: Path) -> Path:
     if not tool.name.isalnum():
-        raise NotInSandbox(f"invalid tool name: {tool.name!r}")
+        raise SandboxError(f"invalid tool name: {tool.name!r}")
     return sandbox / tool.name
 
 
@@ -82,25 +87,25 @@ def _tool_blocks(tool: Tool, cancelled: threading.Event) -> Iterator[bytes]:
     """Download the tool block by block, and raise at the end if its SHA-256 is wrong."""
     parts = urlsplit(tool.url)
     if parts.scheme != "http" or not parts.hostname:
-        raise NotInSandbox(f"invalid download URL for {tool.name}: {tool.url}")
+        raise SandboxError(f"invalid download URL for {tool.name}: {tool.url}")
     received = 0
     hasher = hashlib.sha256()
     with request("GET", tool.url, limits=LIMITS) as response:
         if response.status != 200:
-            raise NotInSandbox(f"{tool.url} answered {response.status}")
+            raise SandboxError(f"{tool.url} answered {response.status}")
         for block in response.blocks():
             if cancelled.is_set():
                 raise Cancelled("stopped before it finished")
             received += len(block)
             if received > _MAX_TOOL_BYTES:
-                raise NotInSandbox(f"{tool.url} is longer than {_MAX_TOOL_BYTES} bytes")
+                raise SandboxError(f"{tool.url} is longer than {_MAX_TOOL_BYTES} bytes")
             hasher.update(block)
             yield block
     if (actual := hasher.hexdigest()) != tool.sha256:
-        raise NotInSandbox(f"{tool.url} has the wrong SHA-256: {actual}")
+        raise SandboxError(f"{tool.url} has the wrong SHA-256: {actual}")
 
 
-def download(
+def download_snapshot(
     command: FetchSnapshot, sandbox: Path, raise_if_cancelled: Callable[[], None]
 ) -> SavedSnapshot:
     """Download and verify the snapshot that `command` names.
@@ -112,10 +117,10 @@ def download(
     hasher = SnapshotHash()
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        need_room(path.parent, command.size)
+        require_free_space(path.parent, command.size)
     except OSError as error:
-        raise NotInSandbox(f"{path.name} cannot be written: {error.strerror}") from error
-    write_whole(path, _snapshot_blocks(command, hasher, raise_if_cancelled))
+        raise SandboxError(f"{path.name} cannot be written: {error.strerror}") from error
+    write_atomically(path, _snapshot_blocks(command, hasher, raise_if_cancelled))
     return SavedSnapshot(
         sha256=hasher.sha256,
         size=hasher.size,
@@ -129,21 +134,23 @@ def _snapshot_blocks(
     command: FetchSnapshot, hasher: SnapshotHash, raise_if_cancelled: Callable[[], None]
 ) -> Iterator[bytes]:
     """Download the snapshot block by block, and raise if its size or a checksum is wrong."""
-    for block in relayed("the backup", command.url, command.seconds, command.idle_seconds):
+    for block in stream_from_scheduler(
+        "the backup", command.url, command.seconds, command.idle_seconds
+    ):
         raise_if_cancelled()
-        hasher.take(block)
+        hasher.update(block)
         if hasher.size > command.size:
-            raise NotInSandbox(f"the backup is longer than the expected {command.size} bytes")
+            raise SandboxError(f"the backup is longer than the expected {command.size} bytes")
         yield block
     if hasher.size != command.size:
-        raise NotInSandbox(f"the backup ends after {hasher.size} of {command.size} bytes")
+        raise SandboxError(f"the backup ends after {hasher.size} of {command.size} bytes")
     if hasher.sha256 != command.sha256:
-        raise NotInSandbox(f"the backup is damaged: its SHA-256 is {hasher.sha256}")
-    if not hasher.sound:
-        raise NotInSandbox("the backup is damaged: its integrity hash is missing or wrong")
+        raise SandboxError(f"the backup is damaged: its SHA-256 is {hasher.sha256}")
+    if not hasher.is_intact:
+        raise SandboxError("the backup is damaged: its integrity hash is missing or wrong")
 
 
-def relayed(
+def stream_from_scheduler(
     description: str, address: str, seconds: float, idle_seconds: float
 ) -> Generator[bytes]:
     """Yield the blocks that the scheduler serves at a secret URL.  Raises SandboxError."""
@@ -152,7 +159,7 @@ def relayed(
     try:
         with request("GET", url, limits=limits, tls_identity=tls_identity) as response:
             if response.status != 200:
-                raise NotInSandbox(f"the scheduler answered {response.told()}")
+                raise SandboxError(f"the scheduler answered {response.summary()}")
             yield from response.blocks()
     except RequestFailed as error:
-        raise NotInSandbox(f"fetching {description}: {error}") from error
+        raise SandboxError(f"fetching {description}: {error}") from error

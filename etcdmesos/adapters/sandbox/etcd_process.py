@@ -17,17 +17,17 @@ from pathlib import Path
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import Deadline
-from etcdmesos.adapters.etcd.without_login import members_at
+from etcdmesos.adapters.etcd.without_login import members_at_peer_url
 from etcdmesos.adapters.processes.child_process import (
     CannotStart,
     ChildProcess,
-    environment,
-    reason_of,
-    through_loader,
+    child_environment,
+    describe_os_error,
     try_to_listen,
+    with_bundled_loader,
 )
-from etcdmesos.adapters.sandbox.files import NotInSandbox, is_full
-from etcdmesos.adapters.sandbox.own_data import DataInUse, DataOutOfSight, NoSuchData, take_over
+from etcdmesos.adapters.sandbox.files import SandboxError, is_full
+from etcdmesos.adapters.sandbox.own_data import DataInaccessible, DataInUse, NoSuchData, take_over
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.versions import OLDEST_SUPPORTED, format_version
 from etcdmesos.executor.commands import (
@@ -57,8 +57,8 @@ log = get_logger(__name__)
 
 
 LOG_FILE = "etcd.log"
-VERSION_WITHIN = 20.0
-ASK_PEER_EVERY = 0.01
+VERSION_TIMEOUT = 20.0
+PEER_POLL_SECONDS = 0.01
 
 _VERSION = re.compile(r"^etcd Version: *(\d+)\.(\d+)\.(\S+)", re.MULTILINE)
 
@@ -163,12 +163,12 @@ class EtcdProcess(Port):
 
 def _wait_for_peer(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
     """Return when `peer` answers, or when the time is up."""
-    deadline = Deadline.of(peer.seconds)
+    deadline = Deadline.from_now(peer.seconds)
     while time.monotonic() < deadline.until:
         with suppress(EtcdMesosError, ValueError):
-            members_at(peer.url, deadline, tls_identity)
+            members_at_peer_url(peer.url, deadline, tls_identity)
             return
-        time.sleep(ASK_PEER_EVERY)
+        time.sleep(PEER_POLL_SECONDS)
     log.info("starting etcd although a peer does not answer yet", extra={"peer": peer.url})
 
 
@@ -213,11 +213,11 @@ def _take_over(own: OwnData, sandbox: Path, directory: Path) -> None:
     """Move the member's existing data to `directory`.  Raises CannotStart and NoSuchData."""
     try:
         take_over(own, sandbox, directory)
-    except (DataInUse, DataOutOfSight, NotInSandbox) as error:
+    except (DataInUse, DataInaccessible, SandboxError) as error:
         raise CannotStart(f"the member's data cannot be taken over: {error}") from error
     except OSError as error:
         raise CannotStart(
-            f"the member's data in {own.sandbox} cannot be taken over: {reason_of(error)}"
+            f"the member's data in {own.sandbox} cannot be taken over: {describe_os_error(error)}"
         ) from error
 
 
@@ -232,7 +232,7 @@ def _create_data_directory(directory: Path, command: Prepare) -> None:
         disk = os.statvfs(directory)
     except OSError as error:
         raise CannotStart(
-            f"the data directory {command.data_directory}: {reason_of(error)}"
+            f"the data directory {command.data_directory}: {describe_os_error(error)}"
         ) from error
     if (free := disk.f_bavail * disk.f_frsize) < command.room_bytes:
         raise CannotStart(
@@ -257,16 +257,16 @@ def _check_port_free(host: str, port: int) -> None:
     try:
         try_to_listen(host, port)
     except OSError as error:
-        raise CannotStart(f"cannot listen on {host}:{port}: {reason_of(error)}") from error
+        raise CannotStart(f"cannot listen on {host}:{port}: {describe_os_error(error)}") from error
 
 
-OF_SELF = Path("/proc/self/cgroup")
-MOUNTED = Path("/sys/fs/cgroup")
+OWN_CGROUPS_FILE = Path("/proc/self/cgroup")
+CGROUP_ROOT = Path("/sys/fs/cgroup")
 UNLIMITED = 1 << 60
 """A value above any real memory size.  Without a limit, the kernel reports an even higher one."""
 
 
-def enforced_memory(cgroups_file: Path = OF_SELF, cgroup_root: Path = MOUNTED) -> int:
+def enforced_memory(cgroups_file: Path = OWN_CGROUPS_FILE, cgroup_root: Path = CGROUP_ROOT) -> int:
     """Return this process's cgroup (v1 or v2) memory limit in bytes, or 0 if none is known."""
     with suppress(OSError):
         for line in cgroups_file.read_text().splitlines():
@@ -299,15 +299,15 @@ def etcd_version(binary: str) -> str:
         raise CannotStart(f"the etcd binary {binary} is not executable")
     try:
         result = subprocess.run(
-            through_loader([binary, "--version"]),
-            env=environment(os.environ),
+            with_bundled_loader([binary, "--version"]),
+            env=child_environment(os.environ),
             stdin=subprocess.DEVNULL,
             capture_output=True,
-            timeout=VERSION_WITHIN,
+            timeout=VERSION_TIMEOUT,
             check=False,
         )
     except (OSError, subprocess.SubprocessError) as error:
-        raise CannotStart(f"{binary} --version: {reason_of(error)}") from error
+        raise CannotStart(f"{binary} --version: {describe_os_error(error)}") from error
     match = _VERSION.search(result.stdout.decode(errors="replace"))
     if match is None:
         raise CannotStart(f"{binary} is not etcd: unexpected output from --version")
@@ -318,8 +318,8 @@ def etcd_version(binary: str) -> str:
     return version
 
 
-PROBE_WITHIN = 2.0
-CLOSE_WITHIN = 2.5
+PROBE_TIMEOUT = 2.0
+CLOSE_TIMEOUT = 2.5
 
 
 class MemberProbe(Port):
@@ -331,7 +331,7 @@ class MemberProbe(Port):
     carries_out = (ProbeMember,)
     harmless = carries_out
     process = "executor"
-    close_seconds = CLOSE_WITHIN
+    close_seconds = CLOSE_TIMEOUT
 
     def __init__(self, post: Post[Event], tls_identity: IdentityProvider | None = None) -> None:
         super().__init__(post, OrderedWorker("member-probe"))
@@ -339,5 +339,5 @@ class MemberProbe(Port):
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, ProbeMember)
-        gateway = Gateway(command.client_url, PROBE_WITHIN, tls_identity=self._tls_identity)
+        gateway = Gateway(command.client_url, PROBE_TIMEOUT, tls_identity=self._tls_identity)
         return MemberProbed(run=command.run, health=gateway.probe())

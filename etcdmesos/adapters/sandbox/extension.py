@@ -11,8 +11,8 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd_files.overlap import after_overlap
 from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, NotReadable, rewrite
-from etcdmesos.adapters.sandbox.downloads import relayed
-from etcdmesos.adapters.sandbox.files import NotInSandbox, move, need_room
+from etcdmesos.adapters.sandbox.downloads import stream_from_scheduler
+from etcdmesos.adapters.sandbox.files import SandboxError, move, require_free_space
 from etcdmesos.backups.change_stream import decode_stream
 from etcdmesos.backups.changes import BadSegment
 from etcdmesos.executor.commands import WriteExtended
@@ -42,10 +42,10 @@ def write_extended(
     path = sandbox / command.path
     temporary = path.with_name(path.name + ".new")
     path.parent.mkdir(parents=True, exist_ok=True)
-    need_room(path.parent, bytes_needed(command))
+    require_free_space(path.parent, bytes_needed(command))
     try:
         with closing(
-            relayed(_CHANGE_LOG, request.url, request.seconds, request.idle_seconds)
+            stream_from_scheduler(_CHANGE_LOG, request.url, request.seconds, request.idle_seconds)
         ) as blocks:
             revisions = decode_stream(
                 request.cluster_id, _until_cancelled(raise_if_cancelled, blocks)
@@ -60,11 +60,11 @@ def write_extended(
             os.fsync(file.fileno())
         move(temporary, path)
     except BadSegment as error:
-        raise NotInSandbox(f"{_CHANGE_LOG} {error}") from None
+        raise SandboxError(f"{_CHANGE_LOG} {error}") from None
     except MissingRevision as error:
-        raise NotInSandbox(f"{_CHANGE_LOG} ends before revision {error.missing}") from None
+        raise SandboxError(f"{_CHANGE_LOG} ends before revision {error.missing}") from None
     except NotReadable as error:
-        raise NotInSandbox(f"{command.snapshot.path} cannot be read: {error}") from None
+        raise SandboxError(f"{command.snapshot.path} cannot be read: {error}") from None
     finally:
         temporary.unlink(missing_ok=True)
     return evolve(

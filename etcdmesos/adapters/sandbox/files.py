@@ -19,7 +19,7 @@ _STREAM_BLOCK_BYTES = 256 * 1024
 """A smaller block size for uploads, so that the receiver never waits long for the next block."""
 
 
-class NotInSandbox(EtcdMesosError):
+class SandboxError(EtcdMesosError):
     """A file operation or download in the sandbox failed.  The one-line message says why."""
 
 
@@ -38,15 +38,15 @@ def is_full(folder: Path) -> bool:
     return disk.f_bavail * disk.f_frsize < SPARE_BYTES or (disk.f_files > 0 and not disk.f_favail)
 
 
-def need_room(folder: Path, size: int) -> None:
+def require_free_space(folder: Path, size: int) -> None:
     """Raise SandboxError unless the disk of `folder` has `size` plus SPARE_BYTES free."""
     if (free := free_bytes(folder)) < size + SPARE_BYTES:
-        raise NotInSandbox(
+        raise SandboxError(
             f"the disk has {free >> 20} MiB free, but {size + SPARE_BYTES >> 20} MiB are needed"
         )
 
 
-def write_whole(
+def write_atomically(
     path: Path, chunks: Iterable[bytes], mode: int = 0o600, *, durable: bool = True
 ) -> None:
     """Write `chunks` to a temporary file, and rename it to `path`.  Raises SandboxError.
@@ -64,7 +64,7 @@ def write_whole(
                 os.fsync(file.fileno())
         move(temporary, path)
     except OSError as error:
-        raise NotInSandbox(f"{path.name} cannot be written: {error.strerror}") from error
+        raise SandboxError(f"{path.name} cannot be written: {error.strerror}") from error
     finally:
         temporary.unlink(missing_ok=True)
 
@@ -77,12 +77,12 @@ def sha256_of(path: Path) -> str:
             while block := file.read(_BLOCK_BYTES):
                 hasher.update(block)
     except OSError as error:
-        raise NotInSandbox(f"{path.name} cannot be read: {error.strerror}") from error
+        raise SandboxError(f"{path.name} cannot be read: {error.strerror}") from error
     return hasher.hexdigest()
 
 
 @contextmanager
-def whole_file(path: Path, sha256: str) -> Iterator[tuple[Iterator[bytes], int]]:
+def stream_verified(path: Path, sha256: str) -> Iterator[tuple[Iterator[bytes], int]]:
     """Open a file, and yield an iterator over its blocks together with its size.
 
     The iterator withholds the last block unless the file matches `sha256`.  Both this function and
@@ -92,7 +92,7 @@ def whole_file(path: Path, sha256: str) -> Iterator[tuple[Iterator[bytes], int]]
         with open(path, "rb") as file:
             yield _verified_blocks(file, path.name, sha256), os.fstat(file.fileno()).st_size
     except OSError as error:
-        raise NotInSandbox(f"{path.name} cannot be read: {error.strerror}") from error
+        raise SandboxError(f"{path.name} cannot be read: {error.strerror}") from error
 
 
 def _verified_blocks(file: BinaryIO, name: str, sha256: str) -> Iterator[bytes]:
@@ -103,7 +103,7 @@ def _verified_blocks(file: BinaryIO, name: str, sha256: str) -> Iterator[bytes]:
         hasher.update(block)
         next_block = file.read(_STREAM_BLOCK_BYTES)
         if not next_block and hasher.hexdigest() != sha256:
-            raise NotInSandbox(f"{name} is damaged: its SHA-256 is now {hasher.hexdigest()}")
+            raise SandboxError(f"{name} is damaged: its SHA-256 is now {hasher.hexdigest()}")
         yield block
         block = next_block
 
@@ -133,7 +133,7 @@ def remove(path: Path) -> None:
         path.parent.rmdir()
 
 
-def size_of(folder: Path) -> int:
+def disk_usage(folder: Path) -> int:
     """Return the disk space that the files under `folder` use, as `du` and agents count it."""
     size = 0
     for root, _, names in os.walk(folder):
@@ -143,11 +143,11 @@ def size_of(folder: Path) -> int:
     return size
 
 
-def copy(source: Path, target: Path, go_on: Callable[[], None]) -> None:
+def copy(source: Path, target: Path, raise_if_cancelled: Callable[[], None]) -> None:
     """Copy a folder, sharing blocks if the file system supports that.  Raises OSError."""
 
     def copy_with_mode(old: str, new: str) -> None:
-        copy_file(Path(old), Path(new), go_on)
+        copy_file(Path(old), Path(new), raise_if_cancelled)
         shutil.copymode(old, new)
 
     shutil.copytree(source, target, copy_function=copy_with_mode)

@@ -14,7 +14,7 @@ from pathlib import Path
 LOCK_FILE = "executor.lock"
 
 
-def hold(sandbox: Path) -> BufferedWriter:
+def lock_sandbox(sandbox: Path) -> BufferedWriter:
     """Lock the sandbox until the returned file is closed or this process exits.  Raises OSError."""
     file = open(sandbox / LOCK_FILE, "wb")  # noqa: SIM115 (the caller closes it)
     try:
@@ -25,7 +25,7 @@ def hold(sandbox: Path) -> BufferedWriter:
     return file
 
 
-def locked(path: Path) -> bool:
+def is_locked(path: Path) -> bool:
     """Return whether a process holds a lock on the file.  Raises OSError."""
     with open(path, "rb") as file:
         try:
@@ -38,7 +38,7 @@ def locked(path: Path) -> bool:
 def in_use(sandbox: Path) -> bool:
     """Return whether an executor or one of its children runs in `sandbox`.  Raises OSError."""
     try:
-        return locked(sandbox / LOCK_FILE)
+        return is_locked(sandbox / LOCK_FILE)
     except FileNotFoundError:
         # Executors of earlier releases have no lock file.
         return any(_has_working_directory(entry, sandbox) for entry in Path("/proc").glob("[0-9]*"))

@@ -15,7 +15,7 @@ from pathlib import Path
 from etcdmesos.adapters.certificates.chain import verified
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.client import reason_of
-from etcdmesos.adapters.sandbox.files import write_whole
+from etcdmesos.adapters.sandbox.files import write_atomically
 from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
@@ -120,8 +120,8 @@ class MemberIdentity(Port):
         except ssl.SSLError as error:
             raise NoIdentity(reason_of(error)) from error
         if not self._authorities:
-            write_whole(self._sandbox / command.authorities_file, [authorities], durable=False)
-        write_whole(self._sandbox / command.certificate_file, [certificate], durable=False)
+            write_atomically(self._sandbox / command.authorities_file, [authorities], durable=False)
+        write_atomically(self._sandbox / command.certificate_file, [certificate], durable=False)
         self._identity = identity
         self._authorities = authorities
         self._expiry = expiry

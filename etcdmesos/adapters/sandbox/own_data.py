@@ -15,8 +15,14 @@ from collections.abc import Iterator
 from io import BufferedWriter
 from pathlib import Path
 
-from etcdmesos.adapters.sandbox.files import copy, move, need_room, size_of, write_whole
-from etcdmesos.adapters.sandbox.lock import hold, in_use, locked
+from etcdmesos.adapters.sandbox.files import (
+    copy,
+    disk_usage,
+    move,
+    require_free_space,
+    write_atomically,
+)
+from etcdmesos.adapters.sandbox.lock import in_use, is_locked, lock_sandbox
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import OwnData
@@ -24,7 +30,7 @@ from etcdmesos.executor.holding import FOLDER
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE, DATA, MOVED_FILE
 
-AGENTS = "slaves"
+SANDBOXES_FOLDER = "slaves"
 """The folder in an agent's work directory that holds all sandboxes.
 
 A container with its own root file system may not see it.
@@ -38,7 +44,7 @@ class NoSuchData(EtcdMesosError):
     """The member's data no longer exists.  The message names the location that was searched."""
 
 
-class DataOutOfSight(EtcdMesosError):
+class DataInaccessible(EtcdMesosError):
     """The member's data may exist, but this container cannot see it or cannot read its log."""
 
 
@@ -62,12 +68,14 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
         move(aside, target)
         return
     own_sandbox = _sandbox_path_on_agent(own, sandbox)
-    source = find(own, own_sandbox, target.name)
+    source = find_member_data(own, own_sandbox, target.name)
     target = own_sandbox / target.relative_to(sandbox)
     old_sandbox = source.parents[1]
     _wait_until_unused(source, old_sandbox)
     # Write the pointer before the move.  That is safe, because a search checks for the data first.
-    write_whole(old_sandbox / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644)
+    write_atomically(
+        old_sandbox / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644
+    )
     if target.exists():
         target.rmdir()
     try:
@@ -99,7 +107,7 @@ def _find_set_aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
     return next((path for path in paths if _belongs_to(path, own.member_id)), None)
 
 
-def find(own: OwnData, own_sandbox: Path, name: str) -> Path:
+def find_member_data(own: OwnData, own_sandbox: Path, name: str) -> Path:
     """Return the data directory of the member `name`, searching from the sandbox in `own`.
 
     `own_sandbox` is this task's sandbox on the same agent.  Raises NoSuchData, DataInaccessible and
@@ -119,13 +127,13 @@ def find(own: OwnData, own_sandbox: Path, name: str) -> Path:
             return data
     old_root = _sandboxes_root(old_sandbox)
     if old_root is not None and current_root is not None and not old_root.exists():
-        raise DataOutOfSight(
+        raise DataInaccessible(
             f"it is no longer in {own.sandbox}, and is not under the agent's current --work_dir, "
             f"{current_root.parent}: move the contents of the previous work directory there"
         )
     on_volume = (own_sandbox / DATA).is_symlink()
     if old_root is not None and current_root is None and not on_volume:
-        raise DataOutOfSight(
+        raise DataInaccessible(
             f"it is in {own.sandbox}, which this container cannot see: if the agent applies a "
             "default image (--default_container_info), set -container-image to that image"
         )
@@ -134,13 +142,15 @@ def find(own: OwnData, own_sandbox: Path, name: str) -> Path:
         own_sandbox,
     ):  # the last may have a volume
         if damage := _wal_error(sandbox / DATA / name):
-            raise DataOutOfSight(f"{sandbox}/data/{name} exists, but its log is damaged: {damage}")
+            raise DataInaccessible(
+                f"{sandbox}/data/{name} exists, but its log is damaged: {damage}"
+            )
     raise NoSuchData(f"{old_sandbox} has no data for {name}")
 
 
 def _sandboxes_root(sandbox: Path) -> Path | None:
     """Return the ancestor of `sandbox` that holds all of the agent's sandboxes, or None."""
-    return next((path for path in sandbox.parents if path.name == AGENTS), None)
+    return next((path for path in sandbox.parents if path.name == SANDBOXES_FOLDER), None)
 
 
 def _follow_moves(first: Path, current_root: Path | None) -> Iterator[Path]:
@@ -205,7 +215,7 @@ def _wait_until_unused(data: Path, sandbox: Path | None) -> None:
 def _process_using(data: Path, sandbox: Path | None) -> str:
     """Return which kind of process still uses the data, or "" if none does."""
     try:
-        if locked(data / "member/snap/db"):
+        if is_locked(data / "member/snap/db"):
             return "an etcd"
     except FileNotFoundError:
         pass  # etcd exited before it created its database
@@ -216,7 +226,7 @@ def _move_by_copying(source: Path, target: Path) -> None:
     """Copy the data durably, then delete the original, so that only one copy can be started."""
     temporary = target.with_name(target.name + ".new")
     shutil.rmtree(temporary, ignore_errors=True)
-    need_room(target.parent, size_of(source))
+    require_free_space(target.parent, disk_usage(source))
     copy(source, temporary, lambda: None)
     for root, _, names in os.walk(temporary):
         for path in (root, *(os.path.join(root, name) for name in names)):
@@ -237,7 +247,7 @@ def _move_by_copying(source: Path, target: Path) -> None:
 FOLDERS = (DATA, ASIDE, FOLDER)
 
 
-def move_in(sandbox: Path, volume: Path) -> BufferedWriter:
+def attach_volume(sandbox: Path, volume: Path) -> BufferedWriter:
     """Lock the persistent volume, and link the sandbox's data folders to it.
 
     The lock lasts until the returned file is closed.  Raises EtcdMesosError and OSError.
@@ -256,7 +266,7 @@ def _lock_volume(volume: Path) -> BufferedWriter:
     deadline = time.monotonic() + LET_GO_WITHIN
     while True:
         try:
-            return hold(volume)
+            return lock_sandbox(volume)
         except BlockingIOError:
             if time.monotonic() > deadline:
                 raise EtcdMesosError(f"another executor is still using {volume}") from None

@@ -18,7 +18,7 @@ from pathlib import Path
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.adapters.sandbox import wal
-from etcdmesos.adapters.sandbox.files import move, write_whole
+from etcdmesos.adapters.sandbox.files import move, write_atomically
 from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable, damaged_file_error
 
@@ -63,15 +63,15 @@ def raise_index(data: Path, index: int) -> None:
 
 def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:
     """Return the log's last file, its end, and the frames that commit a snapshot at `index`."""
-    records = list(wal.backwards(data))
+    records = list(wal.read_backwards(data))
     newest = {record.kind: record.data for _, record in reversed(records)}
     if not {wal.SNAPSHOT, wal.STATE} <= newest.keys():
         raise wal.UnreadableLog("the write-ahead log lacks a snapshot or a hard state")
     file, last = records[0]
     snapshot = newest[wal.SNAPSHOT] + encoded({_LOG_SNAPSHOT_INDEX: index})
     state = newest[wal.STATE] + encoded({_STATE_COMMIT: index})
-    snapshot_frame, crc = wal.framed(wal.SNAPSHOT, snapshot, last.crc)
-    state_frame, _ = wal.framed(wal.STATE, state, crc)
+    snapshot_frame, crc = wal.encode_frame(wal.SNAPSHOT, snapshot, last.crc)
+    state_frame, _ = wal.encode_frame(wal.STATE, state, crc)
     return file.name, last.end, snapshot_frame + state_frame
 
 
@@ -83,12 +83,12 @@ def _replace_raft_snapshot(path: Path, index: int) -> None:
     content = encoded({_FILE_CRC: wal.crc32c(0, snapshot), _FILE_SNAPSHOT: snapshot})
     term = Message(metadata).number(_METADATA_TERM)
     path.unlink()
-    write_whole(path.with_name(f"{term:016x}-{index:016x}.snap"), [content])
+    write_atomically(path.with_name(f"{term:016x}-{index:016x}.snap"), [content])
 
 
 def _consistent_index(descriptor: int) -> tuple[int, int]:
     """Return the index of the last entry that a database has applied, and its file offset."""
-    for name, value, offset in Reader(descriptor).placed_entries(buckets.META):
+    for name, value, offset in Reader(descriptor).entries_with_offsets(buckets.META):
         if name == buckets.CONSISTENT_INDEX and len(value) == buckets.NUMBER.size:
             return buckets.NUMBER.unpack(value)[0], offset
     raise damaged_file_error("it has no consistent index")

@@ -22,29 +22,33 @@ from attrs import evolve
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
-from etcdmesos.adapters.mesos.executor import agent_of
-from etcdmesos.adapters.processes.reseed_programs import Programs
-from etcdmesos.adapters.sandbox.committed_copy import bytes_to_run
+from etcdmesos.adapters.mesos.executor import agent_from_environment
+from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
+from etcdmesos.adapters.sandbox.committed_copy import bytes_needed_for_copy
 from etcdmesos.adapters.sandbox.data_copy import (
-    STATUS_WITHIN,
-    Saved,
+    STATUS_TIMEOUT,
+    WrittenSnapshot,
     save_snapshot,
     snapshot_of_copy,
 )
-from etcdmesos.adapters.sandbox.downloads import download, fetch_ahead, obtain
+from etcdmesos.adapters.sandbox.downloads import download_snapshot, ensure_tool, prefetch_tool
 from etcdmesos.adapters.sandbox.files import (
     SPARE_BYTES,
-    NotInSandbox,
+    SandboxError,
+    disk_usage,
     free_bytes,
     move,
-    need_room,
     remove,
+    require_free_space,
     sha256_of,
-    size_of,
 )
 from etcdmesos.adapters.sandbox.raft_index import known_indexes, raise_index
 from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_members, read_revision
-from etcdmesos.adapters.sandbox.v2_data import has_v2_keys, old_entry, refused_entry
+from etcdmesos.adapters.sandbox.v2_data import (
+    has_v2_keys,
+    last_entry_rejected_by_3_6,
+    last_v2_entry,
+)
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MARGIN_BYTES, NEW_LOG_BYTES, disk_needed_to_run
@@ -83,7 +87,7 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 log = get_logger(__name__)
 
 
-ASK_AGAIN_AFTER = 600.0
+AGENT_FLAGS_CACHE_SECONDS = 600.0
 """How long to cache the agent's flags, which may change when it restarts."""
 _LIMITS = Limits(idle=2.0, total=5.0)
 _FLAGS_BYTES_MAX = 256 * 1024
@@ -102,29 +106,29 @@ class ContainerDisk:
         self._sandbox = sandbox
         self._lock = threading.Lock()
         self._enforced: bool | None = None
-        self._flags_read_at = -ASK_AGAIN_AFTER
+        self._flags_read_at = -AGENT_FLAGS_CACHE_SECONDS
 
-    def need(self, wanted: int, room: Room) -> None:
+    def require_space(self, size: int, room: Room) -> None:
         """Free `size` bytes, or raise SandboxError if they would exceed an enforced disk limit.
 
         The caller must check separately whether the physical disk is full.
         """
-        excess = self.make(wanted, room, all_or_nothing=True)
+        excess = self.free_space(size, room, all_or_nothing=True)
         if excess > 0 and self._enforced:
             in_sandbox = self._storage_root == self._sandbox
             limit_text = "sandbox is limited to" if in_sandbox else "volume has"
             flag = "-sandbox-disk-limit" if in_sandbox else "-volume-size"
-            raise NotInSandbox(
+            raise SandboxError(
                 f"the {limit_text} {room.limit >> 20} MiB ({flag}), and another {excess >> 20} "
                 "MiB are needed"
             )
 
-    def fits(self, wanted: int, room: Room) -> bool:
+    def fits(self, size: int, room: Room) -> bool:
         """Delete spare snapshots as needed, and return whether that makes enough room."""
-        self.make(wanted, evolve(room, set_aside=()))
-        return self._bytes_short(wanted, room.limit) <= 0
+        self.free_space(size, evolve(room, set_aside=()))
+        return self._bytes_short(size, room.limit) <= 0
 
-    def make(self, wanted: int, room: Room, *, all_or_nothing: bool = False) -> int:
+    def free_space(self, size: int, room: Room, *, all_or_nothing: bool = False) -> int:
         """Delete files until `size` more bytes fit.  Return the bytes still over the limit.
 
         Spare snapshots go first.  Set-aside data is deleted only if the agent enforces the limit,
@@ -133,17 +137,17 @@ class ContainerDisk:
         removed = []
         with self._lock:
             spare = [path for path in room.spare if (self._sandbox / path).exists()]
-            while spare and self._bytes_short(wanted, room.limit) > 0:
+            while spare and self._bytes_short(size, room.limit) > 0:
                 removed.append(spare.pop(0))
                 remove(self._sandbox / removed[-1])
-            excess = self._bytes_over_limit(wanted, room.limit)
+            excess = self._bytes_over_limit(size, room.limit)
             aside = [path for path in room.set_aside if (self._sandbox / path).exists()]
-            if all_or_nothing and excess > sum(size_of(self._sandbox / path) for path in aside):
+            if all_or_nothing and excess > sum(disk_usage(self._sandbox / path) for path in aside):
                 aside = []
             while aside and excess > 0 and self._enforced:
                 removed.append(aside.pop(0))
                 remove(self._sandbox / removed[-1])
-                excess = self._bytes_over_limit(wanted, room.limit)
+                excess = self._bytes_over_limit(size, room.limit)
         if removed:
             self._post(KeptRemoved(paths=tuple(removed)))
         return excess
@@ -160,12 +164,12 @@ class ContainerDisk:
 
     def _bytes_over_limit(self, size: int, limit: int) -> int:
         """Return by how much `size` more bytes would exceed `limit`, or 0 if it is not enforced."""
-        excess = size_of(self._storage_root) + size + MARGIN_BYTES - limit if limit else 0
+        excess = disk_usage(self._storage_root) + size + MARGIN_BYTES - limit if limit else 0
         return excess if excess > 0 and self._limit_may_be_enforced() else 0
 
     def _limit_may_be_enforced(self) -> bool:
         """Return True unless the agent is known not to enforce disk limits."""
-        if time.monotonic() >= self._flags_read_at + ASK_AGAIN_AFTER:
+        if time.monotonic() >= self._flags_read_at + AGENT_FLAGS_CACHE_SECONDS:
             self._flags_read_at, self._enforced = time.monotonic(), disk_enforced()
         return self._enforced is not False
 
@@ -173,7 +177,7 @@ class ContainerDisk:
 def disk_enforced() -> bool | None:
     """Return whether the agent enforces disk limits, or None if its flags cannot be read."""
     try:
-        agent = agent_of(os.environ)
+        agent = agent_from_environment(os.environ)
         url = f"{agent.address.url}/flags"
         headers = agent.headers
         with request(
@@ -185,8 +189,8 @@ def disk_enforced() -> bool | None:
         return None
 
 
-RESTORE_WITHIN = 600.0
-CLOSE_WITHIN = 3.0
+RESTORE_TIMEOUT = 600.0
+CLOSE_TIMEOUT = 3.0
 
 
 class Reseed(Port):
@@ -209,7 +213,7 @@ class Reseed(Port):
     harmless = carries_out
     expected = (EtcdMesosError, OSError)
     process = "executor"
-    close_seconds = CLOSE_WITHIN
+    close_seconds = CLOSE_TIMEOUT
 
     def __init__(
         self,
@@ -238,7 +242,7 @@ class Reseed(Port):
         self._etcd = str(sandbox / binary)
         self._cancelled = threading.Event()
         self._port_closed = threading.Event()
-        self._programs = Programs(sandbox, self._cancelled, inherited)
+        self._programs = ProgramRunner(sandbox, self._cancelled, inherited)
         self._container_disk = ContainerDisk(post, sandbox)
 
     def submit(self, command: Command, /) -> None:
@@ -278,7 +282,7 @@ class Reseed(Port):
             case SearchLog():
                 return self._search_for_v2_data(command)
             case FetchTool():
-                fetch_ahead(command.tool, self._sandbox, self._port_closed)
+                prefetch_tool(command.tool, self._sandbox, self._port_closed)
                 return CommandDone(command=command)
             case ReadLog():
                 return self._read_log(command)
@@ -311,17 +315,17 @@ class Reseed(Port):
 
     def _save_snapshot(self, command: SaveSnapshot) -> Event:
         """Save a snapshot of the running member, and fail if its data changes meanwhile."""
-        gateway = Gateway(command.client_url, STATUS_WITHIN, tls_identity=self._tls_identity)
+        gateway = Gateway(command.client_url, STATUS_TIMEOUT, tls_identity=self._tls_identity)
         before = gateway.status()
         path = self._sandbox / command.path
-        self._container_disk.need(before.db_size, command.room)
+        self._container_disk.require_space(before.db_size, command.room)
         data = self._sandbox / command.data_directory if command.data_directory else None
         saved = save_snapshot(
             command.client_url, path, before, command.user_token, self._tls_identity, data
         )
         after = gateway.status()
         if (before.revision, before.applied_index) != (after.revision, after.applied_index):
-            raise NotInSandbox("the data changed while the snapshot was taken")
+            raise SandboxError("the data changed while the snapshot was taken")
         snapshot = _to_saved_snapshot(saved, before.applied_index, command.path)
         return SnapshotSaved(generation=command.generation, of_copy=False, snapshot=snapshot)
 
@@ -329,7 +333,7 @@ class Reseed(Port):
         """Report any v2 API data that would prevent an upgrade of etcd."""
         data = self._sandbox / command.data_directory
         try:
-            index = refused_entry(data) if command.v2_store else old_entry(data)
+            index = last_entry_rejected_by_3_6(data) if command.v2_store else last_v2_entry(data)
             if command.v2_store and not index and has_v2_keys(data):
                 return LogSearched(obstacle="its v2 store has keys")
         except UnreadableLog as error:
@@ -350,7 +354,7 @@ class Reseed(Port):
     def _run_copy(self, command: RunCopy) -> Event:
         """Save a snapshot of the stopped member, by running etcd on a copy of its data."""
         data = self._sandbox / command.data_directory
-        self._container_disk.need(bytes_to_run(data, link=True), command.room)
+        self._container_disk.require_space(bytes_needed_for_copy(data, link=True), command.room)
         saved = snapshot_of_copy(
             self._programs,
             self._etcd,
@@ -367,8 +371,8 @@ class Reseed(Port):
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=snapshot)
 
     def _fetch_snapshot(self, command: FetchSnapshot) -> Event:
-        self._container_disk.need(command.size, command.room)
-        saved = download(command, self._sandbox, self._programs.go_on)
+        self._container_disk.require_space(command.size, command.room)
+        saved = download_snapshot(command, self._sandbox, self._programs.raise_if_cancelled)
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
 
     def _extend_snapshot(self, command: WriteExtended) -> Event:
@@ -380,8 +384,8 @@ class Reseed(Port):
             # Dropping the history needs a second file.  Avoid that unless the quota requires it.
             largest = max(command.order.largest, command.quota)
             command = evolve(command, order=evolve(command.order, largest=largest))
-        self._container_disk.need(bytes_needed(command), command.room)
-        saved = write_extended(command, self._sandbox, self._programs.go_on)
+        self._container_disk.require_space(bytes_needed(command), command.room)
+        saved = write_extended(command, self._sandbox, self._programs.raise_if_cancelled)
         return SnapshotExtended(snapshot=saved)
 
     def _restore_seed(self, command: RestoreSeed) -> Event:
@@ -389,17 +393,17 @@ class Reseed(Port):
         snapshot = self._sandbox / command.snapshot
         data = self._sandbox / command.data_directory
         aside = self._sandbox / command.aside
-        tool = obtain(command.tool, self._sandbox, self._cancelled)
+        tool = ensure_tool(command.tool, self._sandbox, self._cancelled)
         if (actual := sha256_of(snapshot)) != command.sha256:
-            raise NotInSandbox(f"{command.snapshot} is damaged: its SHA-256 is now {actual}")
+            raise SandboxError(f"{command.snapshot} is damaged: its SHA-256 is now {actual}")
         size = snapshot.stat().st_size
-        self._container_disk.need(disk_needed_to_run(size), command.room)
-        need_room(data.parent, disk_needed_to_run(size))
+        self._container_disk.require_space(disk_needed_to_run(size), command.room)
+        require_free_space(data.parent, disk_needed_to_run(size))
         if aside.exists():
-            raise NotInSandbox(f"{command.aside} already exists")
-        self._programs.go_on()
+            raise SandboxError(f"{command.aside} already exists")
+        self._programs.raise_if_cancelled()
         move(data, aside)
-        timeout = RESTORE_WITHIN + size / COPY_BYTES_PER_SECOND
+        timeout = RESTORE_TIMEOUT + size / COPY_BYTES_PER_SECOND
         self._programs.run(tool, restore_arguments(command), timeout)
         unix_time = time.time()  # noqa: TID251 - it orders the seeds of different agents
         try:
@@ -409,7 +413,7 @@ class Reseed(Port):
             log.warning("the raft index cannot be raised, so the seed starts at 1: %s", error)
             shutil.rmtree(data)
             self._programs.run(tool, restore_arguments(command), timeout)
-        self._programs.go_on()
+        self._programs.raise_if_cancelled()
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)
 
@@ -431,11 +435,11 @@ class Reseed(Port):
         for path in command.paths:
             remove(self._sandbox / path)
         if command.room.limit:
-            self._container_disk.make(NEW_LOG_BYTES, command.room)
+            self._container_disk.free_space(NEW_LOG_BYTES, command.room)
         return CommandDone(command=command)
 
 
-def _to_saved_snapshot(saved: Saved, applied_index: int, path: str) -> SavedSnapshot:
+def _to_saved_snapshot(saved: WrittenSnapshot, applied_index: int, path: str) -> SavedSnapshot:
     return SavedSnapshot(
         sha256=saved.sha256,
         size=saved.size,

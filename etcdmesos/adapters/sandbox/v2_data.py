@@ -33,7 +33,7 @@ _V2_KEY_IN_SNAPSHOT = re.compile(rb'"Path":"/[12]/')
 """A raft snapshot contains the v2 store as JSON.  Keys are below /1, users and roles below /2."""
 
 
-def old_entry(data_directory: Path) -> int:
+def last_v2_entry(data_directory: Path) -> int:
     """Return the index of the last v2 request after the log's last snapshot, or 0.
 
     etcd 3.7 replays the log from that snapshot, and exits at such a request.  etcd 3.5 and older
@@ -43,7 +43,7 @@ def old_entry(data_directory: Path) -> int:
     return _last_match_since_snapshot(data_directory, _V2_REQUEST)
 
 
-def refused_entry(data_directory: Path) -> int:
+def last_entry_rejected_by_3_6(data_directory: Path) -> int:
     """Return the index of the last v2 request that would make etcd 3.6 panic on replay, or 0.
 
     `GET /health` may write such a request.  Raises UnreadableLog.
@@ -57,20 +57,20 @@ def has_v2_keys(data_directory: Path) -> bool:
     etcd 3.6 rejects such data.  Safe while etcd runs.  Raises UnreadableLog.
     """
     # Read the log first.  If etcd takes a snapshot meanwhile, the keys are then found there.
-    if refused_entry(data_directory):
+    if last_entry_rejected_by_3_6(data_directory):
         return True
     newest = max((data_directory / "member" / "snap").glob("*.snap"), default=None)
     if newest is None:
         return False
-    with wal.opened(newest) as snapshot:
+    with wal.map_file(newest) as snapshot:
         return _V2_KEY_IN_SNAPSHOT.search(snapshot) is not None
 
 
 def _last_match_since_snapshot(data_directory: Path, pattern: re.Pattern[bytes]) -> int:
     """Return the index of the last matching entry after the log's last snapshot, or 0."""
     snapshot_index = match_index = 0
-    for file in reversed(wal.files_of(data_directory)):
-        with wal.opened(file) as log:
+    for file in reversed(wal.log_files(data_directory)):
+        with wal.map_file(file) as log:
             for kind, offset in wal.frames(log):
                 if kind == wal.SNAPSHOT:
                     snapshot_index = max(

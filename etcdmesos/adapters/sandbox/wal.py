@@ -68,11 +68,11 @@ def read_log_end(data_directory: Path) -> LogEnd:
     last_entry: Entry | None = None
     ends = [(0, 0)]
     with _translate_errors(FOLDER):
-        for _, record in backwards(data_directory):
+        for _, record in read_backwards(data_directory):
             if record.kind == STATE and state is None:
                 state = Message(record.data)
             elif record.kind == ENTRY and last_entry is None:
-                last_entry = entry_in(record)
+                last_entry = parse_entry(record)
                 ends.append((last_entry.term, last_entry.position))
             elif record.kind == SNAPSHOT and state is not None:
                 # A snapshot from the leader replaces the log, once a hard state has committed it.
@@ -97,7 +97,7 @@ def read_log_end(data_directory: Path) -> LogEnd:
 
 def read_ids(data_directory: Path) -> tuple[str, str]:
     """Return the member id and the cluster id.  Safe while etcd runs.  Raises UnreadableLog."""
-    for file in reversed(files_of(data_directory)):
+    for file in reversed(log_files(data_directory)):
         with _translate_errors(file.name), open(file, "rb") as log:
             head = log.read(_HEAD_BYTES)
             for kind, offset in frames(head):
@@ -107,21 +107,21 @@ def read_ids(data_directory: Path) -> tuple[str, str]:
     raise UnreadableLog("the write-ahead log has no metadata")
 
 
-def files_of(data_directory: Path) -> list[Path]:
+def log_files(data_directory: Path) -> list[Path]:
     """Return the files of the log, oldest first.  Raises UnreadableLog."""
     if files := sorted((data_directory / FOLDER).glob("*.wal")):
         return files
     raise UnreadableLog("there is no write-ahead log")
 
 
-def backwards(data_directory: Path) -> Iterator[tuple[Path, Record]]:
+def read_backwards(data_directory: Path) -> Iterator[tuple[Path, Record]]:
     """Yield (file, record), newest first, skipping a torn tail as etcd does.
 
     Raises UnreadableLog.
     """
-    files = files_of(data_directory)
+    files = log_files(data_directory)
     for file in reversed(files):
-        with opened(file) as log:
+        with map_file(file) as log:
             offsets = array("Q", (offset for _, offset in frames(log)))
             if file == files[-1]:
                 del offsets[_first_torn(log, offsets) :]
@@ -130,7 +130,7 @@ def backwards(data_directory: Path) -> Iterator[tuple[Path, Record]]:
 
 
 @contextmanager
-def opened(path: Path) -> Iterator[Content]:
+def map_file(path: Path) -> Iterator[Content]:
     """Map a file into memory.  Errors in reading or parsing it are raised as UnreadableLog."""
     with _translate_errors(path.name), open(path, "rb") as file:
         if os.fstat(file.fileno()).st_size == 0:
@@ -182,7 +182,7 @@ def record_at(log: Content, offset: int) -> Record:
     return Record(fields.number(1), fields.number(2), fields.text(3), end)
 
 
-def entry_in(record: Record) -> Entry:
+def parse_entry(record: Record) -> Entry:
     """Parse the raft entry in an ENTRY record.  Raises StreamFailed."""
     fields = Message(record.data)
     return Entry(fields.number(1), fields.number(2), fields.number(3), fields.text(4))
@@ -217,7 +217,7 @@ def _is_torn(log: Content, offset: int, previous_offset: int) -> bool:
     return record.crc != crc32c(record_at(log, previous_offset).crc, record.data)
 
 
-def framed(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:
+def encode_frame(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:
     """Return a new frame and its CRC, which continues from `previous_crc`."""
     crc = crc32c(previous_crc, data)
     record = encoded({1: kind, 2: crc, 3: data})

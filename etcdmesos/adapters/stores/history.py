@@ -17,7 +17,12 @@ from typing import Any, Protocol
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError
 
-from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession, words
+from etcdmesos.adapters.zookeeper.client import (
+    AnswerLost,
+    NotConnected,
+    ZooKeeperSession,
+    describe_zk_error,
+)
 from etcdmesos.errors import StoreUnavailable
 
 
@@ -140,4 +145,4 @@ class ZooKeeperHistory:
         except (NoNodeError, NodeExistsError):
             return None
         except (AnswerLost, NotConnected, KazooException) as error:
-            raise StoreUnavailable(f"{self._folder}: {words(error)}") from error
+            raise StoreUnavailable(f"{self._folder}: {describe_zk_error(error)}") from error

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from etcdmesos.errors import Unavailable
 
-KEPT = 3
+SETS_TO_KEEP = 3
 """The number of recent sets to keep, including the current one.  Each has about 45 MB.
 
 The same number of distinct etcd binaries is kept too, because members may keep running an old etcd
@@ -25,7 +25,7 @@ through any number of scheduler upgrades.
 """
 
 
-def keep(folder: Path, files: Mapping[str, Path]) -> list[Path]:
+def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
     """Save `files` under their keys as a set, and return the other sets, newest first.
 
     Raises Unavailable when `folder` cannot be written to.
@@ -55,12 +55,12 @@ def keep(folder: Path, files: Mapping[str, Path]) -> list[Path]:
 
 def _to_keep(sets: list[Path]) -> list[Path]:
     """Return the newest sets, plus the newest set of each recent etcd.  `sets` is newest first."""
-    if len(sets) <= KEPT:
+    if len(sets) <= SETS_TO_KEEP:
         return sets  # avoids hashing each etcd at every start
     newest_by_etcd = dict[str, Path]()
     for entry in sets:
         newest_by_etcd.setdefault(_etcd_hash(entry), entry)
-    wanted = {*sets[:KEPT], *[*newest_by_etcd.values()][:KEPT]}
+    wanted = {*sets[:SETS_TO_KEEP], *[*newest_by_etcd.values()][:SETS_TO_KEEP]}
     return [entry for entry in sets if entry in wanted]
 
 

@@ -16,7 +16,7 @@ from etcdmesos.errors import SaveConflict, StoreUnavailable
 
 
 @define
-class MemoryPlace:
+class MemoryBackend:
     """The state that MemoryStore sessions share: the encoded record and its version."""
 
     data: bytes | None = None
@@ -29,8 +29,8 @@ class MemoryPlace:
 class MemoryStore:
     """A RecordStore in memory.  By default it has a private backend."""
 
-    def __init__(self, backend: MemoryPlace | None = None) -> None:
-        self._place = MemoryPlace() if backend is None else backend
+    def __init__(self, backend: MemoryBackend | None = None) -> None:
+        self._place = MemoryBackend() if backend is None else backend
         # As in the other stores, a session that has not loaded yet expects no record.
         self._seen = 0
         """The version that `save` and `delete` expect."""

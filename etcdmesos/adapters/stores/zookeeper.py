@@ -46,11 +46,11 @@ from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
     NotConnected,
     ZooKeeperSession,
-    forbidden,
-    words,
+    describe_zk_error,
+    is_access_denied,
     znode_path,
 )
-from etcdmesos.adapters.zookeeper.lookout import Lookout
+from etcdmesos.adapters.zookeeper.lookout import WatcherThread
 from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.events import (
     Event,
@@ -110,7 +110,7 @@ class ZooKeeperStore:
         Waits for a connection if necessary.  Raises StoreUnavailable and RecordUnreadable.
         """
         self._raise_if_closed()
-        wait = self._session.answer_seconds
+        wait = self._session.request_timeout
         try:
             self._session.catch_up(wait_seconds=wait)
             data, stat = self._session.ask(lambda client: client.get_async(self._record_path))
@@ -359,15 +359,15 @@ def _last_change(stat: ZnodeStat) -> tuple[int, int]:
 
 
 def _unavailable(context: str, error: Exception) -> StoreUnavailable:
-    error_class = StoreForbidden if forbidden(error) else StoreUnavailable
-    return error_class(f"{context}: {words(error)}")
+    error_class = StoreForbidden if is_access_denied(error) else StoreUnavailable
+    return error_class(f"{context}: {describe_zk_error(error)}")
 
 
-LOOK_EVERY = 600.0
+ACL_CHECK_INTERVAL = 600.0
 """Seconds between checks, because an operator may change the ACLs at any time."""
 HISTORY = "history"
 """The only child znode whose own children keep data for long."""
-AGAIN = 5.0
+ACL_RETRY_SECONDS = 5.0
 """The delay before the next check when ZooKeeper did not respond."""
 _CLOSE_SECONDS = 2.0
 
@@ -390,10 +390,10 @@ class RecordGuard:
         self._post = post
         self._is_leader = False
         self._posted_reason = ""
-        self._watcher = Lookout("zookeeper-guard", session, self._check_acls)
+        self._watcher = WatcherThread("zookeeper-guard", session, self._check_acls)
         self._watcher.start()
 
-    def pass_on(self, event: Event) -> None:
+    def forward_election_event(self, event: Event) -> None:
         """Post an election event, and track whether this scheduler is the active one."""
         self._post(event)
         if isinstance(event, LeadershipGained | LeadershipLost):
@@ -407,15 +407,15 @@ class RecordGuard:
     def _check_acls(self) -> float:
         """Restrict the ACLs if this scheduler is active.  Return the seconds to the next check."""
         if not self._is_leader:
-            return LOOK_EVERY
+            return ACL_CHECK_INTERVAL
         try:
             reason = "; ".join(self._restrict_acls())
         except (AnswerLost, NotConnected):
-            return AGAIN
+            return ACL_RETRY_SECONDS
         if reason != self._posted_reason:
             self._posted_reason = reason
             self._post(RecordExposed(reason=reason))
-        return LOOK_EVERY
+        return ACL_CHECK_INTERVAL
 
     def _restrict_acls(self) -> Iterator[str]:
         """Restrict each world-writable znode, and yield a message for each that fails."""

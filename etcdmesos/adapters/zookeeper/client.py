@@ -33,7 +33,7 @@ from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandl
 from kazoo.protocol.serialization import Connect
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.http import host_names
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.loggers import get_logger
@@ -52,7 +52,9 @@ class ZooKeeperTls:
 
     def options(self) -> dict[str, Any]:
         """Return the KazooClient arguments that enable TLS.  Raises BadUsage."""
-        tls_identity = of_files(self.ca_file, self.cert_file, self.key_file, keep_valid=True)
+        tls_identity = identity_from_files(
+            self.ca_file, self.cert_file, self.key_file, keep_valid=True
+        )
         return {"use_ssl": True, "handler": _TlsHandler(tls_identity)}
 
 
@@ -117,17 +119,17 @@ _AUTH_REQUIRED_CODE = -124
 """ZooKeeper's error for an anonymous client where authentication is required (kazoo 2.11+)."""
 
 
-def forbidden(error: Exception) -> bool:
+def is_access_denied(error: Exception) -> bool:
     """Return whether `error` comes from ZooKeeper's access control."""
     return getattr(error, "code", None) in (NoAuthError.code, _AUTH_REQUIRED_CODE)
 
 
-def words(error: Exception, login_hint: str = "see -zk-authentication-file") -> str:
+def describe_zk_error(error: Exception, login_hint: str = "see -zk-authentication-file") -> str:
     """Return a message for `error`, because kazoo's exceptions have none.
 
     `login_hint` tells the operator how to connect as another user.
     """
-    if forbidden(error):
+    if is_access_denied(error):
         return f"ZooKeeper's access control denied the request for this user: {login_hint}"
     if isinstance(error, KazooException):
         return f"ZooKeeper answered {type(error).__name__}"
@@ -229,9 +231,9 @@ class ZooKeeperSession:
             logger=_kazoo_logger,
             **(tls.options() if tls is not None else {}),
         )
-        overhear_grants(self._client, self._set_granted_timeout)
-        find_by_known_addresses(self._client)
-        forget_what_was_seen(self._client)
+        report_granted_timeouts(self._client, self._set_granted_timeout)
+        use_cached_dns(self._client)
+        reset_zxid_when_refused(self._client)
         self._connected: threading.Event = self._client.start_async()
 
     @property
@@ -248,7 +250,7 @@ class ZooKeeperSession:
         self._granted_seconds = seconds
 
     @property
-    def answer_seconds(self) -> float:
+    def request_timeout(self) -> float:
         """Return the default timeout of a request, which is half the session timeout."""
         return self.timeout_seconds / 2
 
@@ -287,7 +289,7 @@ class ZooKeeperSession:
         for an error response, such as NoNodeError.
         """
         self._wait_connected(wait_seconds)
-        limit = self.answer_seconds if seconds is None else seconds
+        limit = self.request_timeout if seconds is None else seconds
         try:
             return request(self._client).get(timeout=limit)
         except KazooTimeoutError:
@@ -368,7 +370,7 @@ class ZooKeeperSession:
                 self._client.start_async()
 
 
-def overhear_grants(client: KazooClient, on_granted: Callable[[float], None]) -> None:
+def report_granted_timeouts(client: KazooClient, on_granted: Callable[[float], None]) -> None:
     """Patch kazoo to pass the granted session timeout, in seconds, to `on_granted`.
 
     This happens on each connection, before kazoo reports it.  A server limits the timeout to
@@ -388,7 +390,7 @@ def overhear_grants(client: KazooClient, on_granted: Callable[[float], None]) ->
     connection._invoke = invoke_and_report
 
 
-def find_by_known_addresses(client: KazooClient) -> None:
+def use_cached_dns(client: KazooClient) -> None:
     """Patch kazoo to use cached addresses, so that it can fail over while DNS is slow or down.
 
     kazoo resolves all servers before it tries the first, and the session could expire meanwhile.
@@ -411,7 +413,7 @@ def find_by_known_addresses(client: KazooClient) -> None:
     client._connection._expand_client_hosts = resolve_servers
 
 
-def forget_what_was_seen(client: KazooClient) -> None:
+def reset_zxid_when_refused(client: KazooClient) -> None:
     """Patch kazoo to forget its last zxid after its handshakes have failed for a session timeout.
 
     A server rejects a client that has seen a newer zxid than its own.  That would never end after
@@ -441,30 +443,30 @@ def forget_what_was_seen(client: KazooClient) -> None:
 
 # kazoo's log
 
-SAID_AGAIN = 600.0
+LOG_REPEAT_SECONDS = 600.0
 """How long a repeated log message is suppressed."""
-REMEMBERED = 100
+MAX_TRACKED_MESSAGES = 100
 """The filter resets when it has seen this many distinct messages."""
 
 
-class Unrepeated(logging.Filter):
+class RepeatFilter(logging.Filter):
     """Logs each distinct message once per ten minutes.  One that contains `reset_on` resets this.
 
     During an outage, kazoo reconnects every second, and would push everything else out of a rotated
     log.
     """
 
-    def __init__(self, anew: str) -> None:
+    def __init__(self, reset_on: str) -> None:
         super().__init__()
-        self._reset_on = anew
+        self._reset_on = reset_on
         self._logged_at: dict[str, float] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
         text = record.getMessage()
         now = time.monotonic()
-        if self._reset_on in text or len(self._logged_at) >= REMEMBERED:
+        if self._reset_on in text or len(self._logged_at) >= MAX_TRACKED_MESSAGES:
             self._logged_at.clear()
-        elif now - self._logged_at.get(text, now - SAID_AGAIN) < SAID_AGAIN:
+        elif now - self._logged_at.get(text, now - LOG_REPEAT_SECONDS) < LOG_REPEAT_SECONDS:
             return False
         self._logged_at[text] = now
         return True
@@ -474,4 +476,4 @@ class Unrepeated(logging.Filter):
 _kazoo_logger = logging.getLogger("etcdmesos.adapters.zookeeper.client.kazoo")  # noqa: TID251
 _kazoo_logger.setLevel(logging.INFO)
 # kazoo logs two lines for each connection attempt.
-_kazoo_logger.addFilter(Unrepeated(anew="established"))
+_kazoo_logger.addFilter(RepeatFilter(reset_on="established"))

@@ -10,7 +10,7 @@ from kazoo.exceptions import KazooException, NoNodeError
 
 from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession
 from etcdmesos.adapters.zookeeper.election import FOLDER
-from etcdmesos.adapters.zookeeper.lookout import Lookout
+from etcdmesos.adapters.zookeeper.lookout import WatcherThread
 from etcdmesos.cluster.election import election_queue
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event, SchedulersSeen
@@ -30,7 +30,7 @@ class ContenderWatch:
         self._path = f"{path}/{FOLDER}"
         self._post = post
         self._posted: tuple[Contender, ...] = ()
-        self._watcher = Lookout("zookeeper-contenders", session, self._refresh)
+        self._watcher = WatcherThread("zookeeper-contenders", session, self._refresh)
         self._watcher.start()
 
     def close(self) -> None:

@@ -16,8 +16,13 @@ from typing import Any
 
 from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError, NotEmptyError
 
-from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession, words
-from etcdmesos.adapters.zookeeper.lookout import Lookout
+from etcdmesos.adapters.zookeeper.client import (
+    AnswerLost,
+    NotConnected,
+    ZooKeeperSession,
+    describe_zk_error,
+)
+from etcdmesos.adapters.zookeeper.lookout import WatcherThread
 from etcdmesos.cluster import election as rules
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event
@@ -56,7 +61,7 @@ class Election:
             clock,
             post,
         )
-        self._watcher = Lookout("zookeeper-election", session, self._poll)
+        self._watcher = WatcherThread("zookeeper-election", session, self._poll)
 
     def start(self) -> None:
         """Join the election in the background."""
@@ -76,7 +81,7 @@ class Election:
         """
         folder = self._path.rpartition("/")[0]
         try:
-            names = self._list_contenders(self._session.answer_seconds)
+            names = self._list_contenders(self._session.request_timeout)
             own_znodes = [
                 f"{self._path}/{name}" for name in names if name.startswith(self._znode_prefix)
             ]
@@ -104,7 +109,7 @@ class Election:
                 except (AnswerLost, NotConnected) as error:
                     request = requests.throw(error)
                 except KazooException as error:
-                    request = requests.throw(rules.RequestRejected(words(error)))
+                    request = requests.throw(rules.RequestRejected(describe_zk_error(error)))
                 else:
                     request = requests.send(response)
         except StopIteration as end:

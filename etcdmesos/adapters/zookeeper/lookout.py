@@ -17,7 +17,7 @@ logger = get_logger(__name__)
 _PAUSE_AFTER_ERROR = 1.0
 
 
-class Lookout:
+class WatcherThread:
     """Calls `refresh` on its own thread, periodically and whenever it is woken.
 
     `refresh` returns the maximum seconds until its next call.  If it raises, the error is logged,

@@ -13,7 +13,7 @@ class ZooKeeperSessions:
         self._tls = tls
         self._open: list[tuple[ZooKeeperUrl, ZooKeeperSession]] = []
 
-    def of(self, url: ZooKeeperUrl) -> ZooKeeperSession:
+    def session_for(self, url: ZooKeeperUrl) -> ZooKeeperSession:
         """Return the session for the servers and user of `url`, and open it if necessary."""
         for other, session in self._open:
             if url.same_session(other):

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.http.connection import MOST_CONNECTIONS
+from etcdmesos.adapters.http.connection import MAX_CONNECTIONS
 from etcdmesos.adapters.http.own_address import error_class
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen
@@ -62,7 +62,7 @@ def _tls_options(config: ProxyConfig) -> tuple[str, ...]:
 
 def _grpc_proxy_usage(etcd: Path) -> str:
     try:
-        return programs.help_of(etcd, "grpc-proxy", "start")
+        return programs.read_help(etcd, "grpc-proxy", "start")
     except OSError as error:
         raise BadUsage(f"-etcd-bin={etcd}: cannot be run: {error}") from None
 
@@ -78,7 +78,7 @@ def tcp_front(
 ) -> TcpFront:
     """Start to listen.  Raises BadUsage and Unavailable."""
     # A client needs two files, and a connection to the metrics port needs one.
-    reserved = MOST_CONNECTIONS // 2 if config.metrics_address else 0
+    reserved = MAX_CONNECTIONS // 2 if config.metrics_address else 0
     allowed = min(config.max_connections, max(1, connection_limit() - reserved))
     if allowed < config.max_connections:
         log.warning("the limit on open files allows only %d connections: raise it", allowed)

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from etcdmesos.adapters.admin.event_keeper import EventKeeper
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
-from etcdmesos.adapters.admin.measuring import Measuring
+from etcdmesos.adapters.admin.measuring import LoadMonitor
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
@@ -40,15 +40,15 @@ class AdminInterface:
         self._events = EventLog()
         self._log_step = step_log(self._events)
         self._keeper = None if history is None else EventKeeper(self._events, history)
-        self._measuring = Measuring(self._snapshot, history, setup.certificates.tls_identity)
+        self._measuring = LoadMonitor(self._snapshot, history, setup.certificates.tls_identity)
 
     def on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
         """Log a step.  Only the active scheduler measures, and writes the history."""
         self._log_step(event, before, step)
         if step.model.may_change_record:
-            self._measuring.begin()
+            self._measuring.start()
             if self._keeper is not None:
-                self._keeper.begin()
+                self._keeper.start()
 
     def serve(
         self,
@@ -76,12 +76,15 @@ class AdminInterface:
             phases,
             tls_identity=(lambda: identity) if identity else None,
             busy_seconds=lambda: runtime.busy_seconds,
-            logs=MemberLogs(sandboxes, guarded=mesos_needs_login),
+            logs=MemberLogs(sandboxes, requires_token=mesos_needs_login),
             measured=self._measuring.to_json,
             leased=LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity),
         )
         server = HttpServer(
-            app, addresses.listen, config.admin_port, tls=identity.serving() if identity else None
+            app,
+            addresses.listen,
+            config.admin_port,
+            tls=identity.server_context() if identity else None,
         )
         server.start()
         resources.callback(server.close)
@@ -98,4 +101,4 @@ class AdminInterface:
         """Delete the history of an uninstalled cluster."""
         self.stop_recording()
         if self._keeper is not None:
-            self._keeper.dissolve()
+            self._keeper.delete_history()

@@ -10,8 +10,8 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
 from etcdmesos.adapters.http.intake import Intake
-from etcdmesos.adapters.processes.programs import etcd_version, raises_revisions
-from etcdmesos.adapters.stores.kept_programs import keep
+from etcdmesos.adapters.processes.programs import etcd_version, supports_bump_revision
+from etcdmesos.adapters.stores.kept_programs import archive_programs
 from etcdmesos.cluster.state.settings import Artifacts, Restorer
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.programs import EXECUTOR, ProgramSet
@@ -54,7 +54,7 @@ def open_artifact_port(
         config.artifact_port,
         (relay.route, intake.route),
         config.advertise_artifact_port,
-        identity.serving() if identity else None,
+        identity.server_context() if identity else None,
     )
     resources.callback(server.close)
     server.start()
@@ -82,7 +82,7 @@ def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: 
             name=programs.restorer_name,
             uri=server.uri(RESTORER + suffix, host),
             sha256=server.sha256(RESTORER + suffix),
-            bumps=raises_revisions(programs.restorer),
+            bumps=supports_bump_revision(programs.restorer),
         )
     return Artifacts(
         executor_uri=server.uri(EXECUTOR + suffix, host),
@@ -113,7 +113,7 @@ def _keep_programs(config: SchedulerConfig, current: ProgramSet) -> dict[int, Pr
     if current.restorer is not None:
         files[current.restorer_name] = current.restorer
     try:
-        folders = keep(Path(config.artifact_dir) / config.framework, files)
+        folders = archive_programs(Path(config.artifact_dir) / config.framework, files)
     except EtcdMesosError as error:
         log.warning("-artifact-dir: cannot save the programs: %s", error)
         return {}

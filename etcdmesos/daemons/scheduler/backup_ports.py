@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
 from etcdmesos.adapters.backups.change_log.following_port import ChangeLogPort, watcher
 from etcdmesos.adapters.backups.checking import Checker, CheckPort
 from etcdmesos.adapters.backups.drill import DrillPort
@@ -38,7 +38,7 @@ class BackupServices:
         )
         self._following = None
         if backups.open_target is not None:
-            self._following = Following(watcher(**setup.etcd_access), backups.open_target)
+            self._following = ChangeRecorder(watcher(**setup.etcd_access), backups.open_target)
 
     def snapshots(self) -> Snapshots:
         """Open the backups for a restore, which may also name another target."""
@@ -46,7 +46,7 @@ class BackupServices:
             tools=self._tools,
             opener=self._backups.open_target,
             cluster=self._config.cluster_name,
-            elsewhere=lambda folder: opener(*source_access(self._config, folder))(),
+            open_url=lambda folder: opener(*source_access(self._config, folder))(),
             cache=self._cache,
             keys=self._backups.private_keys,
             recent=self._following.recent if self._following else lambda: None,

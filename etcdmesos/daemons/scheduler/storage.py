@@ -54,7 +54,7 @@ class ZooKeeperElection:
         if self._guarded:
             guard = RecordGuard(self._session, self._path, post)
             self._resources.callback(guard.close)
-            post = guard.pass_on
+            post = guard.forward_election_event
         self._election = zookeeper.Election(
             session=self._session, path=self._path, contender=contender, post=post
         )
@@ -93,7 +93,7 @@ def open_storage(
         return Storage(store=MemoryStore() if store is None else store, election=election)
     try:
         if url is not None:
-            session = sessions.of(url)
+            session = sessions.session_for(url)
             if election is None:
                 election = ZooKeeperElection(session, f"{url.path}/{name}", guarded=bool(url.user))
             return Storage(

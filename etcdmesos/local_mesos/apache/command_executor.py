@@ -22,16 +22,16 @@ from typing import Any
 Json = dict[str, Any]
 
 HEADERS = {"Content-Type": "application/json", "Accept": "application/json"}
-ANSWER_SECONDS = 10.0
+UPDATE_TIMEOUT_SECONDS = 10.0
 DEFAULT_GRACE_SECONDS = 3.0
 """The time between SIGTERM and SIGKILL if there is no kill policy."""
-SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "secs": 1.0, "mins": 60.0, "hrs": 3600.0}
+SECONDS_PER_UNIT = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "secs": 1.0, "mins": 60.0, "hrs": 3600.0}
 
 
-def duration(text: str) -> float:
+def parse_duration(text: str) -> float:
     """Convert a Mesos duration, such as `15mins`, to seconds."""
     match = re.fullmatch(r"([\d.]+)(\w+)", text)
-    return float(match[1]) * SECONDS.get(match[2], 86400.0) if match else 0.0
+    return float(match[1]) * SECONDS_PER_UNIT.get(match[2], 86400.0) if match else 0.0
 
 
 class CommandExecutor:
@@ -43,8 +43,10 @@ class CommandExecutor:
             "executor_id": {"value": environment["MESOS_EXECUTOR_ID"]},
             "framework_id": {"value": environment["MESOS_FRAMEWORK_ID"]},
         }
-        self._max_backoff = duration(environment.get("MESOS_SUBSCRIPTION_BACKOFF_MAX", "0secs"))
-        self._recovery_timeout = duration(environment.get("MESOS_RECOVERY_TIMEOUT", "0secs"))
+        self._max_backoff = parse_duration(
+            environment.get("MESOS_SUBSCRIPTION_BACKOFF_MAX", "0secs")
+        )
+        self._recovery_timeout = parse_duration(environment.get("MESOS_RECOVERY_TIMEOUT", "0secs"))
         self._events: queue.SimpleQueue[Json] = queue.SimpleQueue()
         self._capabilities: list[Json] = []
         self._task: Json = {}
@@ -122,7 +124,7 @@ class CommandExecutor:
         if message:
             status["message"] = message
         self._unacknowledged[update_uuid] = status
-        connection = http.client.HTTPConnection(self._agent, timeout=ANSWER_SECONDS)
+        connection = http.client.HTTPConnection(self._agent, timeout=UPDATE_TIMEOUT_SECONDS)
         with (
             contextlib.closing(connection),
             contextlib.suppress(OSError, http.client.HTTPException),

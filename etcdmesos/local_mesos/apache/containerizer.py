@@ -16,7 +16,7 @@ import warnings  # noqa: F401 - execvpe imports it, and would not find it under 
 from typing import Any
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-KNOWN = {"command", "environment", "working_directory", "user", "supplementary_groups"}
+SUPPORTED_FIELDS = {"command", "environment", "working_directory", "user", "supplementary_groups"}
 """The fields of ContainerLaunchInfo that this program supports."""
 ROOT = "ETCD_MESOS_CONTAINER_ROOT"
 """The variable that sets the containers' root, in an agent's `--executor_environment_variables`.
@@ -38,7 +38,7 @@ def main() -> None:
         # Wait for the agent's go-ahead.  EOF means that it exited or abandoned the container.
         if not os.read(int(environ["MESOS_CONTAINERIZER_PIPE_READ"]), 1):
             sys.exit(1)
-    if unknown := {name for name, value in info.items() if value} - KNOWN:
+    if unknown := {name for name, value in info.items() if value} - SUPPORTED_FIELDS:
         sys.exit(
             f"Apache Mesos without its own containerizer does not support {', '.join(unknown)}"
         )
@@ -48,7 +48,7 @@ def main() -> None:
     child = os.fork()
     if child == 0:
         try:
-            become(info)
+            exec_command(info)
         except (OSError, KeyError) as error:
             sys.stderr.write(f"Failed to start the container: {error}\n")
             sys.stderr.flush()
@@ -67,7 +67,7 @@ def main() -> None:
     sys.exit(os.waitstatus_to_exitcode(status))
 
 
-def become(info: dict[str, Any]) -> None:
+def exec_command(info: dict[str, Any]) -> None:
     """Set up the container, and replace this process with its command.  Never returns normally."""
     for inherited in map(int, os.listdir("/proc/self/fd")):
         if inherited > 2:
@@ -88,13 +88,13 @@ def become(info: dict[str, Any]) -> None:
     if root := variables.pop(ROOT, ""):
         sandbox = variables["MESOS_SANDBOX"]
         if sandbox.startswith(f"{root}/"):
-            enter(root)
+            change_root(root)
             variables = {name: value.replace(root, "") for name, value in variables.items()}
         else:
-            enter(root, sandbox)
+            change_root(root, sandbox)
             variables["MESOS_SANDBOX"] = SANDBOX
     if (user := info.get("user")) and os.getuid() == 0 and user != "root":
-        switch_to(user, info.get("supplementary_groups"))
+        switch_user(user, info.get("supplementary_groups"))
     command = info["command"]
     if command.get("shell", True):
         program, arguments = "sh", ["sh", "-c", command["value"]]
@@ -104,7 +104,7 @@ def become(info: dict[str, Any]) -> None:
     os.execvpe(program, arguments, variables)  # noqa: S606 - that is what this is for
 
 
-def enter(root: str, sandbox: str = "") -> None:
+def change_root(root: str, sandbox: str = "") -> None:
     """Make `root` the root directory, with a /proc that only this container sees.
 
     If `sandbox` is set, mount that outside folder at SANDBOX, and make it the working directory.
@@ -135,7 +135,7 @@ def redirect(descriptor: int, path: str, flags: int) -> None:
     os.close(opened)
 
 
-def switch_to(user: str, groups: list[int] | None) -> None:
+def switch_user(user: str, groups: list[int] | None) -> None:
     import pwd
 
     account = pwd.getpwnam(user)

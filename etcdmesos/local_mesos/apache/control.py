@@ -16,7 +16,7 @@ from etcdmesos.local_mesos import process_tree
 from etcdmesos.local_mesos.apache.daemons import Agent, ApacheMesos
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.contenders import Contenders
-from etcdmesos.local_mesos.control_server import ControlServer, agent_meant, seconds
+from etcdmesos.local_mesos.control_server import ControlServer, requested_agent, seconds_field
 from etcdmesos.local_mesos.event_loop import event_loop
 from etcdmesos.local_mesos.model.resources import duration
 from etcdmesos.local_mesos.options import PORTS_PER_AGENT, Options
@@ -62,12 +62,12 @@ class Control:
         return self._server.port
 
     async def _overview(self) -> Json:
-        registered = await self.registered()
+        registered = await self.active_agent_hosts()
         agents = [await self._agent_status(name, registered) for name in self._agents]
         master = {"address": self._mesos.master.address, "id": await self._master_id()}
         return {"master": master, "agents": agents, "messages": []}
 
-    async def registered(self) -> set[str]:
+    async def active_agent_hosts(self) -> set[str]:
         """Return the host names of the master's active agents, and refresh the agent IDs."""
         response = await _get_json(self._mesos.master.address, "/slaves") or {}
         known = [*response.get("slaves", []), *response.get("recovered_slaves", [])]
@@ -104,11 +104,11 @@ class Control:
         for name, agent in self._agents.items():
             host = agent.address.split(":")[0]
             aliases[name] = {name, host, agent.address, self._agent_ids.get(host, "")} - {""}
-        name = agent_meant(body, aliases)
+        name = requested_agent(body, aliases)
         return name, self._agents[name]
 
     async def _fresh_agent_status(self, name: str) -> Json:
-        return await self._agent_status(name, await self.registered())
+        return await self._agent_status(name, await self.active_agent_hosts())
 
     async def _partition_agent(self, body: Json) -> Json:
         """Pause the agent's process, which looks like a network partition to the master."""
@@ -172,8 +172,8 @@ class Control:
         announced to the agents `agents_after` seconds after it is healthy.  Its recovery time
         cannot be set.
         """
-        session, down = seconds(body, "session", 0.0), seconds(body, "down", 0.0)
-        agents_after = seconds(body, "agents_after", 0.2)
+        session, down = seconds_field(body, "session", 0.0), seconds_field(body, "down", 0.0)
+        agents_after = seconds_field(body, "agents_after", 0.2)
         await asyncio.to_thread(self._mesos.master.kill)
         if self._contenders is not None:
             await asyncio.sleep(session)
@@ -183,7 +183,7 @@ class Control:
         if self._contenders is not None:
             await self._contenders.rejoin()
         await asyncio.sleep(agents_after)
-        self._mesos.tell_agents()
+        self._mesos.announce_leader()
         return {"id": await self._master_id()}
 
     async def _pause_master(self, _body: Json) -> Json:
@@ -224,7 +224,7 @@ def _get_json_blocking(address: str, path: str) -> Json | None:
 _MIN_PING_TIMEOUT_SECONDS = 1.0
 
 
-def of_master(options: Options) -> dict[str, str]:
+def master_flags(options: Options) -> dict[str, str]:
     """Return mesos-master's flags.  The registry persists, so failover works as in production."""
     # Mesos rejects a shorter ping timeout.  Allow fewer missed pings, to keep the total time.
     ping_timeout = max(_MIN_PING_TIMEOUT_SECONDS, options.ping_timeout)
@@ -239,7 +239,7 @@ def of_master(options: Options) -> dict[str, str]:
     return flags | _domain_flag(options, 1)
 
 
-def of_agent(options: Options, number: int) -> dict[str, str]:
+def agent_flags(options: Options, number: int) -> dict[str, str]:
     """Return mesos-agent's flags for the agent with this number, counted from 1."""
     first = options.first_port + (number - 1) * PORTS_PER_AGENT
     flags = {
@@ -292,10 +292,10 @@ class LocalMesos:
         if options.masters > 1:
             raise ValueError("only the embedded Mesos can have several masters")
         master = f"{HOST}:{options.master_port}"
-        self._apache = ApacheMesos(library, work_dir, master, of_master(options))
+        self._apache = ApacheMesos(library, work_dir, master, master_flags(options))
         for number in range(1, options.agents + 1):
             address = f"127.0.0.{10 + number}:{options.agent_port}"
-            self._apache.add_agent(address, of_agent(options, number))
+            self._apache.add_agent(address, agent_flags(options, number))
         self._contenders = None
         if options.zk:
             self._contenders = Contenders(options.zk, 1, lambda: self.master, VERSION)
@@ -325,7 +325,7 @@ class LocalMesos:
             await self._control.start()
             if self._contenders is not None:
                 await self._contenders.start(int(self.master.split(":")[1]))
-            while len(await self._control.registered()) < len(self.agents):
+            while len(await self._control.active_agent_hosts()) < len(self.agents):
                 await asyncio.sleep(_POLL_SECONDS)
 
     async def stop(self) -> None:

@@ -20,7 +20,7 @@ from etcdmesos.local_mesos.apache import command_executor, containerizer, daemon
 from etcdmesos.local_mesos.apache.containerizer import DEFAULT_PATH
 from etcdmesos.local_mesos.process_tree import Watchdog
 
-PATIENCE = 60.0
+START_TIMEOUT_SECONDS = 60.0
 """The timeout is long because a daemon starts slowly on a busy machine."""
 _POLL_SECONDS = 0.01
 
@@ -57,7 +57,7 @@ class Daemon:
     def launch(self) -> None:
         """Start the process without waiting.  Raises OSError if its address is unavailable."""
         self.folder.mkdir(parents=True, exist_ok=True)
-        self.take_address()
+        self.reserve_address()
         host, port = self.address.split(":")
         flags = {f"MESOS_{name.upper()}": value for name, value in self.flags.items()}
         libprocess = {"LIBPROCESS_IP": host, "LIBPROCESS_PORT": port}
@@ -73,7 +73,7 @@ class Daemon:
                 start_new_session=True,
             )
 
-    def take_address(self) -> None:
+    def reserve_address(self) -> None:
         """Bind the address, to keep it while the daemon is down.  Raises OSError if that fails."""
         if self._reserving_socket is not None:
             return
@@ -90,7 +90,7 @@ class Daemon:
 
     def wait(self) -> None:
         """Wait until the daemon is healthy.  Raises OSError if it exits or times out."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + START_TIMEOUT_SECONDS
         while not self._is_healthy():
             if not self.running or time.monotonic() > deadline:
                 last = (self.log().splitlines() or ["its log is empty"])[-1]
@@ -98,7 +98,7 @@ class Daemon:
             time.sleep(_POLL_SECONDS)
 
     def _is_healthy(self) -> bool:
-        connection = http.client.HTTPConnection(self.address, timeout=PATIENCE)
+        connection = http.client.HTTPConnection(self.address, timeout=START_TIMEOUT_SECONDS)
         try:
             connection.request(*self._health_request, {"Content-Type": "application/json"})
             return connection.getresponse().status == 200
@@ -254,9 +254,9 @@ class ApacheMesos:
     def restart_master(self) -> None:
         """Restart the master, wait until it is healthy, and announce it to the agents."""
         self.master.restart()
-        self.tell_agents()
+        self.announce_leader()
 
-    def tell_agents(self) -> None:
+    def announce_leader(self) -> None:
         """Tell the running agents that the master leads, as ZooKeeper would after a restart.
 
         Agents that have only `--master=host:port` take 75 s to reregister.

@@ -12,16 +12,20 @@ from starlette.responses import Response
 
 from etcdmesos.local_mesos import calls, process_tree
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.embedded.containerizer import FETCH_SECONDS
+from etcdmesos.local_mesos.embedded.containerizer import FETCH_STALL_TIMEOUT_SECONDS
 from etcdmesos.local_mesos.embedded.files_endpoint import Files, FilesError
-from etcdmesos.local_mesos.embedded.state_endpoint import by_role, reservations, reservations_full
+from etcdmesos.local_mesos.embedded.state_endpoint import (
+    reservations,
+    reservations_full,
+    reserved_by_role,
+)
 from etcdmesos.local_mesos.model import resources
 from etcdmesos.local_mesos.model.agent import Agent
-from etcdmesos.local_mesos.model.books import CAPABILITIES, VERSION, VERSION_INFO
+from etcdmesos.local_mesos.model.records import AGENT_CAPABILITIES, VERSION, VERSION_INFO
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.local_mesos.model.tasks import Executor
 from etcdmesos.local_mesos.options import agent_flags, short_attributes
-from etcdmesos.local_mesos.server import Endpoints, answer, answer_json, only_post
+from etcdmesos.local_mesos.server import Endpoints, json_response, method_not_allowed, text_response
 
 Json = dict[str, Any]
 
@@ -51,16 +55,16 @@ class AgentEndpoints:
         self._files.install(endpoints)
 
     def _all_executors(self) -> list[Executor]:
-        return [*self._disk.ended, *self._disk.executors.values()]
+        return [*self._disk.completed_executors, *self._disk.executors.values()]
 
     async def _health(self, _request: Request) -> Response:
-        return answer(200)
+        return text_response(200)
 
     async def _version(self, request: Request) -> Response:
-        return answer_json(request, dict(sorted(VERSION.items())))
+        return json_response(request, dict(sorted(VERSION.items())))
 
     async def _flags(self, request: Request) -> Response:
-        return answer_json(request, {"flags": self.flags()})
+        return json_response(request, {"flags": self.flags()})
 
     def flags(self) -> dict[str, str]:
         """Return the flags of an equivalent mesos-agent."""
@@ -87,12 +91,12 @@ class AgentEndpoints:
                 "executor_reregistration_timeout": settings.reregistration_timeout,
                 "executor_shutdown_grace_period": settings.shutdown_grace,
                 "recovery_timeout": settings.recovery_timeout,
-                "fetcher_stall_timeout": FETCH_SECONDS,
+                "fetcher_stall_timeout": FETCH_STALL_TIMEOUT_SECONDS,
             },
         )
 
     async def _state(self, request: Request) -> Response:
-        return answer_json(request, self.state())
+        return json_response(request, self.state())
 
     def state(self) -> Json:
         """Return the body of the agent's /state."""
@@ -106,11 +110,11 @@ class AgentEndpoints:
             "id": disk.agent_id,
             "pid": disk.pid,
             "hostname": info["hostname"],
-            "capabilities": CAPABILITIES,
+            "capabilities": AGENT_CAPABILITIES,
             "resources": resources.summary(total),
             **reservations(total),
             **reservations_full(total),
-            "reserved_resources_allocated": by_role(used),
+            "reserved_resources_allocated": reserved_by_role(used),
             "unreserved_resources_allocated": resources.summary(used.unreserved),
             "resource_providers": [],
             "attributes": short_attributes(info.get("attributes", [])),
@@ -128,20 +132,20 @@ class AgentEndpoints:
     def _framework_json(self, info: Json) -> Json:
         framework_id = info["id"]["value"]
         current = [e for e in self._disk.executors.values() if e.framework_id == framework_id]
-        completed = [e for e in self._disk.ended if e.framework_id == framework_id]
+        completed = [e for e in self._disk.completed_executors if e.framework_id == framework_id]
         return _framework_for_state(info, current, completed)
 
     def _completed_frameworks(self) -> list[Json]:
         active = self._disk.frameworks()
         infos = {
             executor.framework_id: executor.framework_info
-            for executor in self._disk.ended
+            for executor in self._disk.completed_executors
             if executor.framework_id not in active
         }
         return [self._framework_json(info) for info in infos.values()]
 
     async def _containers(self, request: Request) -> Response:
-        return answer_json(
+        return json_response(
             request, [self._container_json(executor) for executor in self._running_executors()]
         )
 
@@ -149,7 +153,7 @@ class AgentEndpoints:
         containers = [self._container_json(executor) for executor in self._running_executors()]
         for container in containers:
             del container["container_id"], container["status"]
-        return answer_json(request, containers)
+        return json_response(request, containers)
 
     def _running_executors(self) -> list[Executor]:
         executors = self._disk.executors.values()
@@ -188,11 +192,11 @@ class AgentEndpoints:
         }
 
     async def _metrics(self, request: Request) -> Response:
-        return answer_json(request, self.metrics())
+        return json_response(request, self.metrics())
 
     async def _operator(self, request: Request) -> Response:
         if request.method != "POST":
-            return only_post(request)
+            return method_not_allowed(request)
         try:
             headers = request.headers
             calls.check_media_types(headers.get("content-type"), headers.get("accept"))
@@ -200,10 +204,10 @@ class AgentEndpoints:
             kind = str(call.get("type"))
             body = self._operator_body(kind, call)
         except Refused as refusal:
-            return answer(refusal.status, refusal.text)
+            return text_response(refusal.status, refusal.text)
         except FilesError as error:
-            return answer(error.status, error.text)
-        return answer_json(request, {"type": kind, kind.lower(): body})
+            return text_response(error.status, error.text)
+        return json_response(request, {"type": kind, kind.lower(): body})
 
     def _operator_body(self, kind: str, call: Json) -> Json:
         if kind == "LIST_FILES":
@@ -261,9 +265,9 @@ class AgentEndpoints:
         return {
             "pending_tasks": [],
             "queued_tasks": [task.info for e in executors for task in e.queued.values()],
-            "launched_tasks": [t.for_operator() for t in launched if not t.terminal],
-            "terminated_tasks": [t.for_operator() for t in launched if t.terminal],
-            "completed_tasks": [t.for_operator() for t in completed],
+            "launched_tasks": [t.to_operator_json() for t in launched if not t.terminal],
+            "terminated_tasks": [t.to_operator_json() for t in launched if t.terminal],
+            "completed_tasks": [t.to_operator_json() for t in completed],
         }
 
     def _get_executors(self) -> Json:
@@ -272,7 +276,7 @@ class AgentEndpoints:
                 {"executor_info": executor.info} for executor in self._disk.executors.values()
             ],
             "completed_executors": [
-                {"executor_info": executor.info} for executor in self._disk.ended
+                {"executor_info": executor.info} for executor in self._disk.completed_executors
             ],
         }
 
@@ -285,7 +289,7 @@ class AgentEndpoints:
 
 
 def _format_flag_value(value: Any) -> str:
-    return value if isinstance(value, str) else resources.number(value)
+    return value if isinstance(value, str) else resources.format_scalar(value)
 
 
 def _framework_for_state(info: Json, executors: list[Executor], completed: list[Executor]) -> Json:
@@ -321,16 +325,16 @@ def _executor_for_state(executor: Executor) -> Json:
         result["labels"] = info["labels"].get("labels", [])
     if "type" in info:
         result["type"] = info["type"]
-    result["tasks"] = [task.for_state() for task in executor.launched.values()]
+    result["tasks"] = [task.to_state_json() for task in executor.launched.values()]
     result["queued_tasks"] = [
         {
             name: value
-            for name, value in task.for_state().items()
+            for name, value in task.to_state_json().items()
             if name not in _OMITTED_FOR_QUEUED_TASKS
         }
         for task in executor.queued.values()
     ]
-    result["completed_tasks"] = [task.for_state() for task in executor.completed]
+    result["completed_tasks"] = [task.to_state_json() for task in executor.completed]
     return result
 
 
@@ -342,7 +346,7 @@ def statistics(executor: Executor) -> Json:
     amount = executor.amount()
     ticks = os.sysconf("SC_CLK_TCK")
     user, system, memory = 0, 0, 0
-    for pid in process_tree.members({executor.process.pid}):
+    for pid in process_tree.container_pids({executor.process.pid}):
         try:
             with open(f"/proc/{pid}/stat", "rb") as file:
                 fields = file.read().rpartition(b")")[2].split()

@@ -20,17 +20,25 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 from etcdmesos.local_mesos.embedded.launcher import CommandExecutor, Container, Containers
-from etcdmesos.local_mesos.fetching import FetchError, base_name, bring, copy, finish, request, say
+from etcdmesos.local_mesos.fetching import (
+    FetchError,
+    base_name,
+    chmod_or_extract,
+    copy,
+    download_or_copy,
+    request,
+    write_log,
+)
 from etcdmesos.local_mesos.model.executors import NEVER_STARTED
 from etcdmesos.local_mesos.model.process import AgentSettings, Stream
-from etcdmesos.local_mesos.model.resources import Tagged, duration, volume_of
+from etcdmesos.local_mesos.model.resources import TaggedKind, duration, volume_of
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Task
 
 if TYPE_CHECKING:
     from etcdmesos.local_mesos.model.agent import Agent
 
 
-FETCH_SECONDS = 60.0
+FETCH_STALL_TIMEOUT_SECONDS = 60.0
 """A fetch fails if the server is silent for this long."""
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -53,10 +61,10 @@ class Containerizer:
         self._containers = containers
         self._disk = disk
         self._settings = settings
-        self._fetcher = Fetcher(work_dir / "fetch", FETCH_SECONDS)
+        self._fetcher = Fetcher(work_dir / "fetch", FETCH_STALL_TIMEOUT_SECONDS)
         self._jobs: set[asyncio.Task[None]] = set()
 
-    def clear(self) -> None:
+    def delete_old_volumes(self) -> None:
         """Delete the volumes of an earlier cluster, which the new one knows nothing about."""
         shutil.rmtree(self.work_dir / "volumes", ignore_errors=True)
 
@@ -140,7 +148,7 @@ class Containerizer:
             with open(sandbox / "stderr", "a", encoding="utf-8") as log:
                 log.write(f"Failed to execute command: {error.strerror}\n")
             return False
-        if executor.command:
+        if executor.is_command_executor:
             process = CommandExecutor(self._containers, container, executor, self.new_uuid)
             executor.process = process
             self._spawn(self._report_exit(executor, process.ended))
@@ -198,7 +206,7 @@ class Containerizer:
         """Report the container's exit to the agent.  If that is down, its recovery finds out."""
         wait_status = await asyncio.shield(ended)
         if self.daemon is not None:
-            self.daemon.do(self.daemon.executors.exited, executor, wait_status)
+            self.daemon.dispatch(self.daemon.executors.on_exit, executor, wait_status)
 
     def runs(self, executor: Executor) -> bool:
         return executor.process is not None and executor.process.running
@@ -211,7 +219,7 @@ class Containerizer:
             self._spawn(self._destroy(process))
         elif self.daemon is not None:
             # There is no process yet.  Report the exit without waiting for the fetch.
-            self.daemon.after(0.0, self.daemon.executors.exited, executor, NEVER_STARTED)
+            self.daemon.dispatch_after(0.0, self.daemon.executors.on_exit, executor, NEVER_STARTED)
 
     async def _destroy(self, container: Container) -> None:
         await self._containers.destroy(container)
@@ -224,7 +232,7 @@ class Containerizer:
     def _link_volumes(self, executor: Executor, kinds: Iterable[str]) -> None:
         """Symlink persistent volumes into the sandbox, as Mesos does without an image."""
         for kind in kinds:
-            if isinstance(kind, Tagged) and volume_of(kind):
+            if isinstance(kind, TaggedKind) and volume_of(kind):
                 folder = self._volume_folder(kind)
                 folder.mkdir(parents=True, exist_ok=True)
                 link = Path(executor.sandbox, kind.tags["disk"]["volume"]["container_path"])
@@ -237,7 +245,7 @@ class Containerizer:
 
     def _volume_folder(self, kind: str) -> Path:
         """Return a persistent volume's folder on the agent."""
-        assert isinstance(kind, Tagged)
+        assert isinstance(kind, TaggedKind)
         role = str(kind.tags["role"]).replace("/", " ")
         return self.work_dir / "volumes/roles" / role / volume_of(kind)
 
@@ -270,15 +278,15 @@ class Fetcher:
         with open(sandbox / "stderr", "a", encoding="utf-8") as log:
             for uri in uris:
                 url = str(uri.get("value", ""))
-                say(log, f"Fetching URI '{url}'")
+                write_log(log, f"Fetching URI '{url}'")
                 try:
                     target = self._fetch_one(uri, url, sandbox, log)
                 except _FETCH_ERRORS as error:
-                    say(log, f"EXIT with status 1: Failed to fetch '{url}': {error}", "E")
+                    write_log(log, f"EXIT with status 1: Failed to fetch '{url}': {error}", "E")
                     raise FetchError(str(error)) from error
-                say(log, f"Fetched '{url}' to '{target}'")
+                write_log(log, f"Fetched '{url}' to '{target}'")
             if uris:
-                say(log, f"Successfully fetched all URIs into '{sandbox}'")
+                write_log(log, f"Successfully fetched all URIs into '{sandbox}'")
 
     def _fetch_one(self, uri: Json, url: str, sandbox: Path, log: IO[str]) -> Path:
         name = str(uri.get("output_file") or base_name(url))
@@ -288,8 +296,8 @@ class Fetcher:
         if cached is not None:
             copy(str(cached), str(target))
         else:
-            bring(url, str(target), self._timeout_seconds)
-        finish(uri, str(target), str(sandbox))
+            download_or_copy(url, str(target), self._timeout_seconds)
+        chmod_or_extract(uri, str(target), str(sandbox))
         return target
 
     def _from_cache(self, url: str, log: IO[str]) -> Path | None:
@@ -313,7 +321,9 @@ class Fetcher:
             return future.result()
         except _FETCH_ERRORS as error:
             text = "Reverting to fetching directly into the sandbox for"
-            say(log, f"{text} '{url}', due to failure to fetch through the cache: {error}", "W")
+            write_log(
+                log, f"{text} '{url}', due to failure to fetch through the cache: {error}", "W"
+            )
             return None
 
     def _fill_cache(self, url: str, number: int) -> Path:
@@ -327,5 +337,5 @@ class Fetcher:
             connection.close()
             if not size or not size.isdigit() or int(size) == 0:
                 raise FetchError("URI reported content-length: none")
-        bring(url, str(target), self._timeout_seconds)
+        download_or_copy(url, str(target), self._timeout_seconds)
         return target

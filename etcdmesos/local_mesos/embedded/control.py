@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.control_server import ControlServer, Json, agent_meant, seconds
+from etcdmesos.local_mesos.control_server import ControlServer, Json, requested_agent, seconds_field
 from etcdmesos.local_mesos.embedded.link import Direction
 
 if TYPE_CHECKING:
@@ -53,14 +53,14 @@ class Control:
         return self._server.port
 
     async def _overview(self) -> Json:
-        agents = [self._agent_status(name) for name in self._mesos.places]
+        agents = [self._agent_status(name) for name in self._mesos.machines]
         rules = self._mesos.disturbances.pending()
-        master = {"address": self._mesos.master, "id": self._mesos.leader.books.master_id}
+        master = {"address": self._mesos.master, "id": self._mesos.leader.records.master_id}
         return {"master": master, "agents": agents, "messages": rules}
 
     def _agent_status(self, name: str) -> Json:
-        machine = self._mesos.places[name]
-        record = self._mesos.leader.books.agents.get(machine.disk.agent_id)
+        machine = self._mesos.machines[name]
+        record = self._mesos.leader.records.agents.get(machine.disk.agent_id)
         return {
             "agent": name,
             "host": machine.disk.info["hostname"],
@@ -73,10 +73,10 @@ class Control:
     def _requested_agent_name(self, body: Json) -> str:
         """Return the name of the agent that `body` selects by name, host, host:port or ID."""
         aliases = {}
-        for name, machine in self._mesos.places.items():
+        for name, machine in self._mesos.machines.items():
             host, port = machine.disk.info["hostname"], machine.disk.info["port"]
             aliases[name] = {name, host, f"{host}:{port}", machine.disk.agent_id}
-        return agent_meant(body, aliases)
+        return requested_agent(body, aliases)
 
     async def _partition_agent(self, body: Json) -> Json:
         name = self._requested_agent_name(body)
@@ -86,7 +86,7 @@ class Control:
     async def _restore_agent(self, body: Json) -> Json:
         """Undo any fault on the agent: heal its link, and start or resume its daemon."""
         name = self._requested_agent_name(body)
-        machine = self._mesos.places[name]
+        machine = self._mesos.machines[name]
         self._mesos.heal(name)
         if machine.agent is None:
             await self._mesos.start_agent(name)
@@ -106,7 +106,7 @@ class Control:
 
     def _running_agent(self, body: Json) -> tuple[str, Agent]:
         name = self._requested_agent_name(body)
-        agent = self._mesos.places[name].agent
+        agent = self._mesos.machines[name].agent
         if agent is None:
             raise Refused(400, f"{name} is down")
         return name, agent
@@ -130,10 +130,10 @@ class Control:
 
     async def _failover(self, body: Json) -> Json:
         master_id = await self._mesos.fail_over(
-            session=seconds(body, "session", 0.0),
-            down=seconds(body, "down", 0.0),
-            recovery=seconds(body, "recovery", 0.2),
-            agents_after=seconds(body, "agents_after", 0.2),
+            session=seconds_field(body, "session", 0.0),
+            down=seconds_field(body, "down", 0.0),
+            recovery=seconds_field(body, "recovery", 0.2),
+            agents_after=seconds_field(body, "agents_after", 0.2),
         )
         return {"id": master_id}
 
@@ -149,7 +149,7 @@ class Control:
         return self._add_message_rule(body, None)
 
     async def _delay(self, body: Json) -> Json:
-        return self._add_message_rule(body, seconds(body, "seconds", None))
+        return self._add_message_rule(body, seconds_field(body, "seconds", None))
 
     def _add_message_rule(self, body: Json, delay: float | None) -> Json:
         kind = body.get("kind")
@@ -172,14 +172,14 @@ class Control:
         """Rescind all offers, or only those that match the body's `agent` and `offer_id`."""
         leader = self._mesos.leader
         agent_id = (
-            self._mesos.places[self._requested_agent_name(body)].disk.agent_id
+            self._mesos.machines[self._requested_agent_name(body)].disk.agent_id
             if "agent" in body
             else ""
         )
         offer_id = body.get("offer_id")
         rescinded = []
-        for offer in leader.books.offers_of(agent_id=agent_id):
+        for offer in leader.records.offers_of(agent_id=agent_id):
             if offer_id in (None, offer.id):
-                leader.offers.take_back(offer, rescind=True)
+                leader.offers.remove_offer(offer, rescind=True)
                 rescinded.append(offer.id)
         return {"rescinded": rescinded}

@@ -25,17 +25,17 @@ from etcdmesos.local_mesos.embedded.link import Disturbances
 from etcdmesos.local_mesos.embedded.operator_api import OperatorApi
 from etcdmesos.local_mesos.model import agent, master, resources
 from etcdmesos.local_mesos.model.agent import RECOVERING
-from etcdmesos.local_mesos.model.books import VERSION, Registry
 from etcdmesos.local_mesos.model.process import AgentSettings, Clock, Json, MasterSettings
+from etcdmesos.local_mesos.model.records import VERSION, Registry
 from etcdmesos.local_mesos.model.tasks import AgentDisk
 from etcdmesos.local_mesos.options import master_flags
 from etcdmesos.local_mesos.server import (
     Endpoints,
     EventStream,
     Listener,
-    answer,
-    answer_json,
-    only_post,
+    json_response,
+    method_not_allowed,
+    text_response,
 )
 
 _DELIVERY_SECONDS = 0.1
@@ -97,27 +97,27 @@ class Master(master.Master):
 
     async def stop(self) -> None:
         """Act on SIGKILL: cut all connections without a final chunk."""
-        self.end()
+        self.terminate()
         await self._listener.kill()
 
     def pause(self) -> None:
         """Act on SIGSTOP: hold back all responses."""
         super().pause()
-        self._endpoints.gate.clear()
+        self._endpoints.unpaused.clear()
 
     def resume(self) -> None:
         """Act on SIGCONT: respond again."""
         super().resume()
-        self._endpoints.gate.set()
+        self._endpoints.unpaused.set()
 
     # Schedulers
 
     async def _scheduler_call(self, request: Request) -> Response:
         """Handle POST /api/v1/scheduler.  SUBSCRIBE responds with a RecordIO stream."""
         if self.recovering:
-            return answer(503, "Master has not finished recovery")
+            return text_response(503, "Master has not finished recovery")
         if request.method != "POST":
-            return only_post(request)
+            return method_not_allowed(request)
         headers = request.headers
         try:
             calls.check_content_type(headers.get("content-type"))
@@ -127,11 +127,11 @@ class Master(master.Master):
                 calls.check_accept(headers.get("accept"))
                 return self._subscribe(call["subscribe"], headers.get("mesos-stream-id"))
             framework_id = calls.identifier(call["framework_id"])
-            framework = self.caller(framework_id, headers.get("mesos-stream-id"))
+            framework = self.calling_framework(framework_id, headers.get("mesos-stream-id"))
         except Refused as refusal:
-            return answer(refusal.status, refusal.text)
-        self.carry_out(framework, call)
-        return answer(202)
+            return text_response(refusal.status, refusal.text)
+        self.handle_scheduler_call(framework, call)
+        return text_response(202)
 
     def _subscribe(self, subscribe: Json, stream_id_header: str | None) -> Response:
         if stream_id_header is not None:
@@ -144,7 +144,7 @@ class Master(master.Master):
     # Other endpoints
 
     def _add_endpoints(self) -> None:
-        records = self.books
+        records = self.records
         endpoints = self._endpoints
         operator = OperatorApi(self, self.info, self.flags, self.metrics)
         endpoints.add("/api/v1/scheduler", self._scheduler_call)
@@ -174,7 +174,7 @@ class Master(master.Master):
 
     def _add_json_endpoint(self, path: str, build_body: Callable[[dict[str, str]], Any]) -> None:
         async def handler(request: Request) -> Response:
-            return answer_json(request, build_body(dict(request.query_params)))
+            return json_response(request, build_body(dict(request.query_params)))
 
         self._endpoints.add(path, handler)
 
@@ -183,7 +183,7 @@ class Master(master.Master):
         # Mesos gives the address as the number whose bytes in memory are 127, 0, 0, 1.
         packed_ip = int.from_bytes(bytes(int(part) for part in HOST.split(".")), "little")
         return {
-            "id": self.books.master_id,
+            "id": self.records.master_id,
             "ip": packed_ip,
             "port": self.port,
             "pid": f"master@{HOST}:{self.port}",
@@ -211,7 +211,7 @@ class Master(master.Master):
 
     def metrics(self) -> dict[str, float]:
         """Return the subset of /metrics/snapshot that the model can compute."""
-        records = self.books
+        records = self.records
         agents = list(records.agents.values())
         total = resources.total(agent.total for agent in agents)
         used = resources.total(agent.used() for agent in agents)
@@ -242,20 +242,20 @@ class Master(master.Master):
         return {name: float(value) for name, value in sorted(values.items())}
 
     async def _health(self, _request: Request) -> Response:
-        return answer(200)
+        return text_response(200)
 
     async def _redirect(self, _request: Request) -> Response:
-        return answer(307, "", {"location": f"//{HOST}:{self.port}"})
+        return text_response(307, "", {"location": f"//{HOST}:{self.port}"})
 
     async def _teardown(self, request: Request) -> Response:
         form = parse_qs((await request.body()).decode("utf-8", "replace"))
         if "frameworkId" not in form:
-            return answer(400, "Missing 'frameworkId' query parameter in the request body")
-        framework = self.books.frameworks.get(form["frameworkId"][0])
+            return text_response(400, "Missing 'frameworkId' query parameter in the request body")
+        framework = self.records.frameworks.get(form["frameworkId"][0])
         if framework is None:
-            return answer(400, "No framework found with specified ID")
+            return text_response(400, "No framework found with specified ID")
         self.frameworks.remove(framework)
-        return answer(200)
+        return text_response(200)
 
 
 class Agent(agent.Agent):
@@ -276,7 +276,7 @@ class Agent(agent.Agent):
         self._containerizer = containerizer
         self._on_abort = aborted
         self._endpoints = Endpoints("/slave(1)")
-        self._endpoints.before = self._reject_while_recovering
+        self._endpoints.intercept = self._reject_while_recovering
         self._endpoints.add("/api/v1/executor", self._executor_call)
         work_dir = str(containerizer.work_dir)
         AgentEndpoints(self, work_dir, master).install(self._endpoints)
@@ -289,7 +289,7 @@ class Agent(agent.Agent):
         # A restarted daemon listens where it listened before.
         self.disk.info["port"] = self._listener.port
         self.recovering = False
-        self.begin()
+        self.recover_and_register()
         self._containerizer.attach(self)
 
     async def stop(self) -> None:
@@ -302,19 +302,19 @@ class Agent(agent.Agent):
     def pause(self) -> None:
         """Act on SIGSTOP: hold back all responses."""
         super().pause()
-        self._endpoints.gate.clear()
+        self._endpoints.unpaused.clear()
 
     def resume(self) -> None:
         """Act on SIGCONT: respond again."""
         super().resume()
-        self._endpoints.gate.set()
+        self._endpoints.unpaused.set()
 
-    def master_is_silent(self) -> None:
+    def on_ping_timeout(self) -> None:
         """Wait briefly for a late ping before disconnecting.
 
         The master runs in this process too, so a stall of the process also delays its pings.
         """
-        self.after(_DELIVERY_SECONDS, self._disconnect_unless_pinged, self.last_ping)
+        self.dispatch_after(_DELIVERY_SECONDS, self._disconnect_unless_pinged, self.last_ping)
 
     def _disconnect_unless_pinged(self, last_ping: float) -> None:
         if self.last_ping == last_ping:
@@ -329,13 +329,13 @@ class Agent(agent.Agent):
 
     def _reject_while_recovering(self, path: str, _request: Request) -> Response | None:
         if self.recovering and path not in ("/health", "/api/v1/executor"):
-            return answer(503, RECOVERING)
+            return text_response(503, RECOVERING)
         return None
 
     async def _executor_call(self, request: Request) -> Response:
         """Handle POST /api/v1/executor.  SUBSCRIBE responds with a RecordIO stream."""
         if request.method != "POST":
-            return only_post(request)
+            return method_not_allowed(request)
         try:
             headers = request.headers
             calls.check_content_type(headers.get("content-type"))
@@ -343,12 +343,12 @@ class Agent(agent.Agent):
             calls.validate_executor_call(call)
             if call["type"] == "SUBSCRIBE":
                 calls.check_accept(headers.get("accept"))
-            executor = self.calls.caller(call)
+            executor = self.calls.calling_executor(call)
         except Refused as refusal:
-            return answer(refusal.status, refusal.text)
+            return text_response(refusal.status, refusal.text)
         if call["type"] == "SUBSCRIBE":
             stream = EventStream()
             self.calls.subscribe(executor, call["subscribe"], stream)
             return stream
-        self.calls.take(executor, call)
-        return answer(202)
+        self.calls.handle_call(executor, call)
+        return text_response(202)

@@ -15,7 +15,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
 from etcdmesos.local_mesos.model.tasks import Executor
-from etcdmesos.local_mesos.server import Endpoints, answer, answer_json, not_found
+from etcdmesos.local_mesos.server import Endpoints, json_response, not_found, text_response
 
 Json = dict[str, Any]
 
@@ -80,7 +80,7 @@ class Files:
             for entry in sorted(target.iterdir())
         ]
 
-    def piece(self, path: str, offset: int, length: int) -> tuple[int, bytes]:
+    def read_range(self, path: str, offset: int, length: int) -> tuple[int, bytes]:
         """Return a file's size, and up to `length` bytes from `offset` (none if that is -1)."""
         target = self.resolve(path)
         if target.is_dir():
@@ -94,7 +94,7 @@ class Files:
 
     async def _browse(self, request: Request) -> Response:
         try:
-            return answer_json(request, self.listing(_path_parameter(request)))
+            return json_response(request, self.listing(_path_parameter(request)))
         except FilesError as error:
             return _error_response(error)
 
@@ -108,11 +108,11 @@ class Files:
             if length < -1:
                 raise FilesError(400, f"Negative length provided: {length}.\n")
             max_bytes = _PAGE_BYTES if length == -1 else length
-            size, data = self.piece(path, offset, max_bytes)
+            size, data = self.read_range(path, offset, max_bytes)
         except FilesError as error:
             return _error_response(error)
         text = data.decode("utf-8", "surrogateescape")
-        return answer_json(request, {"data": text, "offset": size if offset == -1 else offset})
+        return json_response(request, {"data": text, "offset": size if offset == -1 else offset})
 
     async def _download(self, request: Request) -> Response:
         try:
@@ -120,14 +120,14 @@ class Files:
         except FilesError as error:
             return not_found() if error.status == 404 else _error_response(error)
         if target.is_dir():
-            return answer(400, "Cannot download a directory.\n")
+            return text_response(400, "Cannot download a directory.\n")
         headers = {"content-disposition": f"attachment; filename={target.name}"}
         response = FileResponse(target, headers=headers)
         response.headers["content-type"] = "text/plain"
         return response
 
     async def _debug(self, request: Request) -> Response:
-        return answer_json(request, dict(sorted(self.attached().items())))
+        return json_response(request, dict(sorted(self.attached().items())))
 
     def operator_list(self, call: Json) -> Json:
         """Handle the operator API's LIST_FILES call."""
@@ -152,12 +152,12 @@ class Files:
         """Handle the operator API's READ_FILE call."""
         body: Json = call.get("read_file", {})
         length = int(body.get("length", _PAGE_BYTES))
-        size, data = self.piece(str(body.get("path", "")), int(body.get("offset", 0)), length)
+        size, data = self.read_range(str(body.get("path", "")), int(body.get("offset", 0)), length)
         return {"size": size, "data": base64.b64encode(data).decode()}
 
 
 def _error_response(error: FilesError) -> Response:
-    response = answer(error.status, error.text)
+    response = text_response(error.status, error.text)
     response.headers["content-type"] = "text/plain; charset=utf-8"
     return response
 

@@ -135,7 +135,7 @@ class Containers:
 DEFAULT_KILL_GRACE_SECONDS = 3.0
 
 
-def outcome(wait_status: int) -> str:
+def describe_exit(wait_status: int) -> str:
     """Return Mesos' status message for a command that exited with `wait_status`."""
     if os.WIFSIGNALED(wait_status):
         name = signal.strsignal(os.WTERMSIG(wait_status))
@@ -161,7 +161,7 @@ class CommandExecutor:
         self._container = container
         self._executor = executor
         self._new_uuid = new_uuid
-        self._task = executor.first.info
+        self._task = executor.first_task.info
         self._agent: Agent | None = None
         self._unacknowledged: list[Json] = []
         self._killed = self._destroyed = self._command_exited = False
@@ -178,7 +178,7 @@ class CommandExecutor:
         self.closed = False
         updates = [{"status": status} for status in self._unacknowledged]
         body = {"unacknowledged_tasks": [self._task], "unacknowledged_updates": updates}
-        agent.do(agent.calls.subscribe, self._executor, body, self)
+        agent.dispatch(agent.calls.subscribe, self._executor, body, self)
 
     def send(self, event: Json) -> None:
         """Handle an executor API event that the agent sends to this executor."""
@@ -219,7 +219,7 @@ class CommandExecutor:
         if self._killed or self._command_exited:
             return
         self._killed = True
-        if tasks.capable(self._executor.framework_info, "TASK_KILLING_STATE"):
+        if tasks.has_capability(self._executor.framework_info, "TASK_KILLING_STATE"):
             self._send_update("TASK_KILLING")
         period = (policy or self._task.get("kill_policy", {})).get("grace_period")
         seconds = period["nanoseconds"] / 1e9 if period else DEFAULT_KILL_GRACE_SECONDS
@@ -227,7 +227,7 @@ class CommandExecutor:
 
     async def _terminate(self, grace_seconds: float) -> None:
         """Send SIGTERM to the command's processes, and SIGKILL after the grace period."""
-        pids = await asyncio.to_thread(process_tree.members, {self.pid})
+        pids = await asyncio.to_thread(process_tree.container_pids, {self.pid})
         # Signal the shell first.  If its child died first, the shell would report an exit code
         # instead of the signal.
         for pid in sorted(pids, key=lambda pid: pid != self.pid):
@@ -245,11 +245,11 @@ class CommandExecutor:
             state = "TASK_KILLED"
         else:
             state = "TASK_FINISHED" if wait_status == 0 else "TASK_FAILED"
-        self._send_update(state, outcome(wait_status))
+        self._send_update(state, describe_exit(wait_status))
 
     def _send_update(self, state: str, message: str | None = None) -> None:
         status = tasks.status(
-            self._executor.first.id,
+            self._executor.first_task.id,
             state,
             message=message,
             source="SOURCE_EXECUTOR",
@@ -260,4 +260,4 @@ class CommandExecutor:
         self._unacknowledged.append(status)
         if self._agent is not None and not self.closed:
             update = {"type": "UPDATE", "update": {"status": status}}
-            self._agent.do(self._agent.calls.take, self._executor, update)
+            self._agent.dispatch(self._agent.calls.handle_call, self._executor, update)

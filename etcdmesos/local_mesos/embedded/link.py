@@ -46,7 +46,7 @@ class _Rule:
     count: int
     delay: float | None
 
-    def takes(self, kind: str, direction: Direction, agent: str | None) -> bool:
+    def matches(self, kind: str, direction: Direction, agent: str | None) -> bool:
         same_message = self.kind in ("*", kind) and self.direction == direction
         return same_message and self.count > 0 and self.agent in (None, agent)
 
@@ -91,22 +91,22 @@ class Disturbances:
     def _consume_rule(self, kind: str, direction: Direction, agent: str | None) -> float | None:
         """Apply the first matching rule.  Return the delay in seconds, or None for a drop."""
         for rule in self._rules:
-            if rule.takes(kind, direction, agent):
+            if rule.matches(kind, direction, agent):
                 rule.count -= 1
                 self._rules = [other for other in self._rules if other.count > 0]
                 return rule.delay
         return 0.0
 
 
-class End:
+class ConnectionEnd:
     """One end of a connection (`model.process.Stream`)."""
 
-    other: End
+    peer: ConnectionEnd
 
     def __init__(self, send: Callable[[Any, Callable[[Any], object]], None]) -> None:
         self.on_end: Callable[[], None] | None = None
         self.closed = False
-        self.hear: Callable[[Any], object] = lambda _message: None
+        self.on_message: Callable[[Any], object] = lambda _message: None
         """The callback for messages from the peer."""
         self._send = send
 
@@ -116,19 +116,19 @@ class End:
             self._send(message, self._deliver_to_peer)
 
     def _deliver_to_peer(self, message: Any) -> None:
-        asyncio.get_running_loop().call_soon(self.other._receive, message)
+        asyncio.get_running_loop().call_soon(self.peer._receive, message)
 
     def _receive(self, message: Any) -> None:
         if not self.closed:
-            self.hear(message)
+            self.on_message(message)
 
     def close(self) -> None:
         """Close this end.  The peer notices after it has received the earlier messages."""
         if not self.closed:
             self.closed = True
-            asyncio.get_running_loop().call_soon(self.other.end)
+            asyncio.get_running_loop().call_soon(self.peer.on_disconnect)
 
-    def end(self) -> None:
+    def on_disconnect(self) -> None:
         """Close this end and call `on_end`, because the peer closed or the link was cut."""
         if not self.closed:
             self.closed = True
@@ -143,22 +143,22 @@ class Link:
         self.up = True
         self._agent_name = agent_name
         self._disturbances = disturbances
-        self._ends: tuple[End, ...] = ()
+        self._ends: tuple[ConnectionEnd, ...] = ()
 
     def connect(
         self,
         deliver_to_agent: Callable[[Any], object],
-        deliver_to_master: Callable[[End, Any], object],
-    ) -> End:
+        deliver_to_master: Callable[[ConnectionEnd, Any], object],
+    ) -> ConnectionEnd:
         """Open a connection, and return the agent's end.
 
         The callbacks receive each side's messages.  The master's also gets the master's end.
         """
-        agent_end = End(partial(self._send, "to_master"))
-        master_end = End(partial(self._send, "to_agent"))
-        agent_end.other, master_end.other = master_end, agent_end
-        agent_end.hear = deliver_to_agent
-        master_end.hear = partial(deliver_to_master, master_end)
+        agent_end = ConnectionEnd(partial(self._send, "to_master"))
+        master_end = ConnectionEnd(partial(self._send, "to_agent"))
+        agent_end.peer, master_end.peer = master_end, agent_end
+        agent_end.on_message = deliver_to_agent
+        master_end.on_message = partial(deliver_to_master, master_end)
         self._ends = (*(end for end in self._ends if not end.closed), agent_end, master_end)
         return agent_end
 
@@ -170,4 +170,4 @@ class Link:
         """Break all connections.  Messages in transit are lost, and both sides notice."""
         ends, self._ends = self._ends, ()
         for end in ends:
-            end.end()
+            end.on_disconnect()

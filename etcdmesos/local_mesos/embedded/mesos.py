@@ -18,9 +18,9 @@ from etcdmesos.local_mesos.embedded.containerizer import Containerizer
 from etcdmesos.local_mesos.embedded.control import Control
 from etcdmesos.local_mesos.embedded.daemons import Agent, Master
 from etcdmesos.local_mesos.embedded.launcher import Containers
-from etcdmesos.local_mesos.embedded.link import Disturbances, End, Link, LoopClock
+from etcdmesos.local_mesos.embedded.link import ConnectionEnd, Disturbances, Link, LoopClock
 from etcdmesos.local_mesos.event_loop import event_loop
-from etcdmesos.local_mesos.model.books import Registry
+from etcdmesos.local_mesos.model.records import Registry
 from etcdmesos.local_mesos.model.tasks import AgentDisk
 from etcdmesos.local_mesos.options import Options
 from etcdmesos.loggers import get_logger
@@ -29,7 +29,7 @@ _log = get_logger(__name__)
 
 
 @dataclass
-class Place:
+class AgentMachine:
     """An agent's disk, network link and containers, which outlive the agent process."""
 
     disk: AgentDisk
@@ -61,7 +61,7 @@ class EmbeddedMesos:
         self.work_dir = Path(work_dir).resolve()
         self.disturbances = Disturbances()
         self.containers = Containers(self.work_dir)
-        self.places: dict[str, Place] = {}
+        self.machines: dict[str, AgentMachine] = {}
         self._clock = LoopClock()
         # Mesos shuffles agents; this decides nothing secret.
         self._random = Random(self.options.seed)  # noqa: S311
@@ -90,18 +90,18 @@ class EmbeddedMesos:
             options.agent_settings(),
             lambda: self._connect(name),
         )
-        self.places[name] = Place(disk, link, containerizer)
+        self.machines[name] = AgentMachine(disk, link, containerizer)
 
-    def _connect(self, name: str) -> End | None:
+    def _connect(self, name: str) -> ConnectionEnd | None:
         """Connect the agent to the leading master.  Return None if either or their link is down."""
-        machine = self.places[name]
+        machine = self.machines[name]
         master = self.leader
         agent = machine.agent
         if agent is None or not machine.link.up or not master.listening:
             return None
         return machine.link.connect(
-            lambda message: agent.do(agent.hear, message),
-            lambda end, message: master.do(master.hear, end, message),
+            lambda message: agent.dispatch(agent.on_master_message, message),
+            lambda end, message: master.dispatch(master.on_agent_message, end, message),
         )
 
     def _new_master(self) -> Master:
@@ -129,14 +129,14 @@ class EmbeddedMesos:
     @property
     def agents(self) -> dict[str, str]:
         """Return each agent's host:port, by name."""
-        infos = {name: machine.disk.info for name, machine in self.places.items()}
+        infos = {name: machine.disk.info for name, machine in self.machines.items()}
         return {name: f"{info['hostname']}:{info['port']}" for name, info in infos.items()}
 
     async def start(self) -> None:
         """Start everything; on failure nothing is left running."""
         self.work_dir.mkdir(parents=True, exist_ok=True)
-        for machine in self.places.values():
-            machine.containerizer.clear()
+        for machine in self.machines.values():
+            machine.containerizer.delete_old_volumes()
         try:
             self.containers.start_watchdog()
             await self.leader.lead()
@@ -144,9 +144,9 @@ class EmbeddedMesos:
             if self._contenders is not None:
                 await self._contenders.start(self._port)
             await self._control.start()
-            for name in self.places:
+            for name in self.machines:
                 await self.start_agent(name)
-            while any(m.agent and m.agent.master is None for m in self.places.values()):
+            while any(m.agent and m.agent.master is None for m in self.machines.values()):
                 await asyncio.sleep(0.001)
         except BaseException:
             await self.stop()
@@ -154,17 +154,17 @@ class EmbeddedMesos:
 
     async def stop(self) -> None:
         """Stop everything: no process, no port and no thread is left."""
-        agents = (self.kill_agent(name) for name in self.places)
+        agents = (self.kill_agent(name) for name in self.machines)
         await asyncio.gather(self._control.stop(), self.leader.stop(), *agents)
         if self._contenders is not None:
             await self._contenders.stop()
         await self.containers.stop()
-        for machine in self.places.values():
+        for machine in self.machines.values():
             machine.containerizer.stop()
 
     async def start_agent(self, name: str) -> None:
         """Start an agent's daemon, which recovers the state of its previous run."""
-        machine = self.places[name]
+        machine = self.machines[name]
         machine.agent = Agent(
             self._clock,
             self._random,
@@ -178,7 +178,7 @@ class EmbeddedMesos:
 
     async def kill_agent(self, name: str) -> None:
         """Kill the agent's daemon.  Its containers keep running."""
-        machine = self.places[name]
+        machine = self.machines[name]
         agent, machine.agent = machine.agent, None
         if agent is not None:
             await agent.stop()
@@ -192,21 +192,21 @@ class EmbeddedMesos:
 
     async def destroy_containers(self, name: str) -> None:
         """Kill every container on the agent."""
-        await self.containers.destroy_under(self.places[name].containerizer.work_dir)
+        await self.containers.destroy_under(self.machines[name].containerizer.work_dir)
 
     def cut(self, name: str) -> None:
         """Partition the agent from the master."""
-        link = self.places[name].link
+        link = self.machines[name].link
         link.up = False
         link.cut()
 
     def heal(self, name: str) -> None:
         """End the agent's partition, and make it register again."""
-        machine = self.places[name]
+        machine = self.machines[name]
         if not machine.link.up:
             machine.link.up = True
             if machine.agent is not None:
-                machine.agent.do(machine.agent.hold_off, 0.0)
+                machine.agent.dispatch(machine.agent.reschedule_registration, 0.0)
 
     async def fail_over(
         self, *, session: float, down: float, recovery: float, agents_after: float
@@ -219,20 +219,22 @@ class EmbeddedMesos:
         seconds after that.
         """
         await self.leader.stop()
-        for machine in self.places.values():
+        for machine in self.machines.values():
             machine.link.cut()
         if self._contenders is not None:
             await asyncio.sleep(session)
             self._port = await self._contenders.hand_over()
         leader = self.leader = self._new_master()
         await asyncio.sleep(down)
-        for machine in self.places.values():
+        for machine in self.machines.values():
             if machine.agent is not None:
-                machine.agent.do(machine.agent.hold_off, recovery + agents_after)
+                machine.agent.dispatch(
+                    machine.agent.reschedule_registration, recovery + agents_after
+                )
         await leader.lead(recovery)
         if self._contenders is not None:
             await self._contenders.rejoin()
-        return leader.books.master_id
+        return leader.records.master_id
 
 
 @contextlib.contextmanager

@@ -10,9 +10,9 @@ from starlette.responses import Response
 
 from etcdmesos.local_mesos import calls
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.model.books import VERSION_INFO
 from etcdmesos.local_mesos.model.master import Master
-from etcdmesos.local_mesos.server import EventStream, answer, only_post, to_json
+from etcdmesos.local_mesos.model.records import VERSION_INFO
+from etcdmesos.local_mesos.server import EventStream, method_not_allowed, text_response, to_json
 
 Json = dict[str, Any]
 
@@ -28,7 +28,7 @@ class OperatorApi:
         metrics: Callable[[], dict[str, float]],
     ) -> None:
         self._leader = master
-        self._records = master.books
+        self._records = master.records
         self._info = info
         self._flags = flags
         self._metrics = metrics
@@ -55,13 +55,13 @@ class OperatorApi:
     async def handle(self, request: Request) -> Response:
         """Answer one request."""
         if request.method != "POST":
-            return only_post(request)
+            return method_not_allowed(request)
         try:
             headers = request.headers
             calls.check_media_types(headers.get("content-type"), headers.get("accept"))
             return self._handle_call(calls.parse(await request.body()))
         except Refused as refusal:
-            return answer(refusal.status, refusal.text)
+            return text_response(refusal.status, refusal.text)
 
     def _handle_call(self, call: Json) -> Response:
         kind = call.get("type")
@@ -85,7 +85,7 @@ class OperatorApi:
         interval = self._leader.settings.heartbeat_interval
         body = {"get_state": self._get_state(), "heartbeat_interval_seconds": interval}
         stream.send({"type": "SUBSCRIBED", "subscribed": body})
-        self._leader.observers.append(stream)
+        self._leader.operator_subscribers.append(stream)
         self._send_heartbeats(stream)
         return stream
 
@@ -93,10 +93,10 @@ class OperatorApi:
         if not stream.closed:
             stream.send({"type": "HEARTBEAT"})
             interval = self._leader.settings.heartbeat_interval
-            self._leader.after(interval, self._send_heartbeats, stream)
+            self._leader.dispatch_after(interval, self._send_heartbeats, stream)
 
     def _teardown(self, call: Json) -> Response:
-        if not calls.present(call, "teardown.framework_id"):
+        if not calls.has_field(call, "teardown.framework_id"):
             text = "Failed to validate master::Call: Expecting 'teardown' to be present"
             raise Refused(400, text)
         framework_id = calls.identifier(call["teardown"]["framework_id"])
@@ -104,17 +104,17 @@ class OperatorApi:
         if framework is None:
             raise Refused(400, "No framework found with specified ID")
         self._leader.frameworks.remove(framework)
-        return answer(200)
+        return text_response(200)
 
     def _mark_agent_gone(self, call: Json) -> Response:
-        if not calls.present(call, "mark_agent_gone.agent_id"):
+        if not calls.has_field(call, "mark_agent_gone.agent_id"):
             text = "Failed to validate master::Call: Expecting 'mark_agent_gone' to be present"
             raise Refused(400, text)
         agent_id = calls.identifier(call["mark_agent_gone"]["agent_id"])
         self._leader.agents.mark_gone(agent_id)
         if agent_id not in self._records.registry.gone:
             raise Refused(404, f"Agent '{agent_id}' not found")
-        return answer(200)
+        return text_response(200)
 
     def _get_master(self) -> Json:
         started = self._records.start_time
@@ -133,21 +133,21 @@ class OperatorApi:
         frameworks = [*records.frameworks.values(), *records.completed_frameworks.values()]
         active = [task for framework in frameworks for _, task in records.tasks_of(framework.id)]
         return {
-            "tasks": [task.for_operator() for task in active],
+            "tasks": [task.to_operator_json() for task in active],
             "unreachable_tasks": [
-                task.for_operator()
+                task.to_operator_json()
                 for framework in frameworks
                 for task in framework.unreachable.values()
             ],
             "completed_tasks": [
-                task.for_operator() for framework in frameworks for task in framework.completed
+                task.to_operator_json() for framework in frameworks for task in framework.completed
             ],
         }
 
     def _get_agents(self) -> Json:
         records = self._records
         return {
-            "agents": [agent.for_operator()["agent"] for agent in records.agents.values()],
+            "agents": [agent.to_operator_json()["agent"] for agent in records.agents.values()],
             "recovered_agents": [agent.info for agent in records.recovered.values()],
         }
 
@@ -157,7 +157,7 @@ class OperatorApi:
         return {
             "frameworks": [
                 {
-                    **framework.for_operator(),
+                    **framework.to_operator_json(),
                     "allocated_resources": [],
                     "offered_resources": [],
                     "offer_constraints": {},
@@ -165,7 +165,7 @@ class OperatorApi:
                 for framework in records.frameworks.values()
             ],
             "completed_frameworks": [
-                {**framework.for_operator(), "offer_constraints": {}} for framework in completed
+                {**framework.to_operator_json(), "offer_constraints": {}} for framework in completed
             ],
         }
 

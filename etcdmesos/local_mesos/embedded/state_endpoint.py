@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.books import (
-    CAPABILITIES,
+from etcdmesos.local_mesos.model.process import JsonView
+from etcdmesos.local_mesos.model.records import (
+    AGENT_CAPABILITIES,
     VERSION,
     AgentRecord,
-    Books,
-    Departed,
     Framework,
+    MasterRecords,
+    RegistryEntry,
 )
-from etcdmesos.local_mesos.model.process import Like
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.local_mesos.model.tasks import Task
 from etcdmesos.local_mesos.options import short_attributes
@@ -34,13 +34,13 @@ _COUNTED_STATES = (
 )
 
 
-def _attributes_and_domain(info: Like) -> Json:
+def _attributes_and_domain(info: JsonView) -> Json:
     """Return an agent's attributes in their short form, and its domain if it has one."""
     fields: Json = {"attributes": short_attributes(info.get("attributes", []))}
     return {**fields, "domain": info["domain"]} if "domain" in info else fields
 
 
-def slave(records: Books, agent: AgentRecord) -> Json:
+def slave(records: MasterRecords, agent: AgentRecord) -> Json:
     """Return a registered agent as /state lists it."""
     result = {
         "id": agent.id,
@@ -56,14 +56,14 @@ def slave(records: Books, agent: AgentRecord) -> Json:
         "active": agent.connected,
         "deactivated": False,
         "version": VERSION["version"],
-        "capabilities": CAPABILITIES,
+        "capabilities": AGENT_CAPABILITIES,
     }
     if agent.reregistered_time is not None:
         result["reregistered_time"] = agent.reregistered_time
     return result
 
 
-def slave_full(records: Books, agent: AgentRecord) -> Json:
+def slave_full(records: MasterRecords, agent: AgentRecord) -> Json:
     """Return a registered agent as /slaves lists it, with its resources in full."""
     offered = records.offered(agent.id)
     return {
@@ -74,7 +74,7 @@ def slave_full(records: Books, agent: AgentRecord) -> Json:
     }
 
 
-def by_role(amount: Resources) -> Json:
+def reserved_by_role(amount: Resources) -> Json:
     """Return a summary of the reserved resources for each role."""
     return {role: resources.summary(part) for role, part in amount.reserved.items()}
 
@@ -82,7 +82,7 @@ def by_role(amount: Resources) -> Json:
 def reservations(total: Resources) -> Json:
     """Return summaries of an agent's reserved and unreserved resources."""
     unreserved = resources.summary(total.unreserved)
-    return {"reserved_resources": by_role(total), "unreserved_resources": unreserved}
+    return {"reserved_resources": reserved_by_role(total), "unreserved_resources": unreserved}
 
 
 def reservations_full(total: Resources) -> Json:
@@ -94,12 +94,12 @@ def reservations_full(total: Resources) -> Json:
     }
 
 
-def recovered_slaves(records: Books) -> list[Json]:
+def recovered_slaves(records: MasterRecords) -> list[Json]:
     """Return the registry's agents that have not yet reregistered with a new master."""
     return [_recovered_slave(*entry) for entry in records.recovered.items()]
 
 
-def _recovered_slave(agent_id: str, entry: Departed) -> Json:
+def _recovered_slave(agent_id: str, entry: RegistryEntry) -> Json:
     return {
         "id": agent_id,
         "hostname": entry.info["hostname"],
@@ -109,19 +109,19 @@ def _recovered_slave(agent_id: str, entry: Departed) -> Json:
     }
 
 
-def slaves(records: Books) -> Json:
+def slaves(records: MasterRecords) -> Json:
     """Return the body of /slaves."""
     result = [slave_full(records, agent) for agent in records.agents.values()]
     return {"slaves": result, "recovered_slaves": recovered_slaves(records)}
 
 
-def _used_and_offered(records: Books, framework: Framework) -> tuple[Resources, Resources]:
+def _used_and_offered(records: MasterRecords, framework: Framework) -> tuple[Resources, Resources]:
     used = [agent.used(framework.id) for agent in records.agents.values()]
     offers = records.offers_of(framework_id=framework.id)
     return resources.total(used), resources.total(offer.resources for offer in offers)
 
 
-def framework_json(records: Books, framework: Framework) -> Json:
+def framework_json(records: MasterRecords, framework: Framework) -> Json:
     """Return a framework as /state lists it, with its tasks, offers and executors."""
     used, offered = _used_and_offered(records, framework)
     info = framework.info
@@ -147,15 +147,15 @@ def framework_json(records: Books, framework: Framework) -> Json:
     result["resources"] = resources.summary(used + offered)
     if framework.reregistered_time is not None:
         result["reregistered_time"] = framework.reregistered_time
-    if framework.capable("MULTI_ROLE"):
+    if framework.has_capability("MULTI_ROLE"):
         result["roles"] = framework.roles
     else:
         result["role"] = info.get("role", "*")
     if "labels" in info:
         result["labels"] = info["labels"].get("labels", [])
-    result["tasks"] = [task.for_state() for _, task in records.tasks_of(framework.id)]
-    result["unreachable_tasks"] = [task.for_state() for task in framework.unreachable.values()]
-    result["completed_tasks"] = [task.for_state() for task in framework.completed]
+    result["tasks"] = [task.to_state_json() for _, task in records.tasks_of(framework.id)]
+    result["unreachable_tasks"] = [task.to_state_json() for task in framework.unreachable.values()]
+    result["completed_tasks"] = [task.to_state_json() for task in framework.completed]
     result["offers"] = [
         {
             "id": offer.id,
@@ -171,16 +171,16 @@ def framework_json(records: Books, framework: Framework) -> Json:
     return result
 
 
-def _executors(records: Books, framework: Framework) -> list[Json]:
+def _executors(records: MasterRecords, framework: Framework) -> list[Json]:
     return [
-        {**executor(info, role), "slave_id": agent.id}
+        {**executor_json(info, role), "slave_id": agent.id}
         for agent in records.agents.values()
         for (owner, _), (info, role) in agent.executors.items()
         if owner == framework.id
     ]
 
 
-def executor(info: Like, role: str) -> Json:
+def executor_json(info: JsonView, role: str) -> Json:
     """Return an executor as /state lists it, which omits its data and discovery info."""
     command: Json = info.get("command", {})
     command_json: Json = {"shell": command.get("shell", True)}
@@ -208,7 +208,7 @@ def executor(info: Like, role: str) -> Json:
     return result
 
 
-def frameworks(records: Books) -> Json:
+def frameworks(records: MasterRecords) -> Json:
     """Return the body of /frameworks."""
     return {
         "frameworks": [
@@ -222,7 +222,7 @@ def frameworks(records: Books) -> Json:
     }
 
 
-def tasks(records: Books, query: dict[str, str]) -> Json:
+def tasks(records: MasterRecords, query: dict[str, str]) -> Json:
     """Return the body of /tasks.  The query takes framework_id, task_id, limit, offset, order."""
     matches: list[Task] = []
     for framework in [*records.frameworks.values(), *records.completed_frameworks.values()]:
@@ -240,16 +240,16 @@ def tasks(records: Books, query: dict[str, str]) -> Json:
     )
     begin = _int_parameter(query, "offset", 0)
     limit = _int_parameter(query, "limit", 100)
-    return {"tasks": [task.for_state() for task in matches[begin : begin + limit]]}
+    return {"tasks": [task.to_state_json() for task in matches[begin : begin + limit]]}
 
 
-def roles(records: Books) -> list[Json]:
+def roles(records: MasterRecords) -> list[Json]:
     """Return the list of roles for /roles."""
     registered = list(records.frameworks.values())
     result = []
     for role in sorted({role for framework in registered for role in framework.roles}):
         in_role = [framework for framework in registered if role in framework.roles]
-        allocated = resources.total(records.held(framework) for framework in in_role)
+        allocated = resources.total(records.allocated(framework) for framework in in_role)
         result.append(
             {
                 "name": role,
@@ -266,7 +266,7 @@ def _int_parameter(query: dict[str, str], name: str, default: int) -> int:
     return int(text) if text.isdigit() else default
 
 
-def state(records: Books, info: Json, flags: dict[str, str]) -> Json:
+def state(records: MasterRecords, info: Json, flags: dict[str, str]) -> Json:
     """Return the body of /state.  `info` is the MasterInfo, plus the cluster's name."""
     pid, hostname = info["pid"], info["hostname"]
     active = sum(agent.connected for agent in records.agents.values())
@@ -298,7 +298,7 @@ def state(records: Books, info: Json, flags: dict[str, str]) -> Json:
     }
 
 
-def summary(records: Books, hostname: str, cluster: str) -> Json:
+def summary(records: MasterRecords, hostname: str, cluster: str) -> Json:
     """Return the body of /state-summary."""
     agents = []
     for agent in records.agents.values():
@@ -330,7 +330,7 @@ _SUMMARY_FIELDS = (
 )
 
 
-def _framework_summary(records: Books, framework: Framework) -> Json:
+def _framework_summary(records: MasterRecords, framework: Framework) -> Json:
     details = framework_json(records, framework)
     result = {name: details[name] for name in _SUMMARY_FIELDS}
     agents_and_tasks = [(agent, task) for agent, task in records.tasks_of(framework.id)]

@@ -12,18 +12,18 @@ from typing import Any
 from etcdmesos.local_mesos.calls import Refused, valid_uuid
 from etcdmesos.local_mesos.model import messages
 from etcdmesos.local_mesos.model.executors import Executors
-from etcdmesos.local_mesos.model.messages import ExecutorToFramework, Updates
+from etcdmesos.local_mesos.model.messages import ExecutorToFramework, StatusUpdateManager
 from etcdmesos.local_mesos.model.process import (
     AgentSettings,
     Clock,
     Daemon,
     Json,
-    Like,
+    JsonView,
     Stream,
     Timer,
 )
 from etcdmesos.local_mesos.model.resources import volume_of
-from etcdmesos.local_mesos.model.tasks import AgentDisk, Ending, Executor, Machine
+from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Machine, Termination
 
 
 class Agent(Daemon):
@@ -44,7 +44,7 @@ class Agent(Daemon):
         self.master: Stream | None = None
         """The connection to the master.  It is None unless the agent is registered."""
         retry = (settings.update_retry, settings.update_retry_max)
-        self.updates = Updates(self, self.tell, disk.updates, *retry)
+        self.updates = StatusUpdateManager(self, self.send_to_master, disk.updates, *retry)
         self.executors = Executors(self, disk, machine)
         self.calls = ExecutorCalls(self)
         self._random = random
@@ -58,27 +58,27 @@ class Agent(Daemon):
         self._handlers: dict[type, Callable[[Any], None]] = {
             messages.SlaveRegistered: self._on_registered,
             messages.PingSlave: self._on_ping,
-            messages.Shutdown: lambda _message: self.leave(),
+            messages.Shutdown: lambda _message: self.leave_cluster(),
             messages.UpdateFramework: self._on_framework_updated,
             messages.ApplyOperation: self._apply_operation,
             messages.RunTask: self.executors.run_task,
             messages.KillTask: self.executors.kill_task,
             messages.ShutdownExecutor: self.executors.shutdown_executor,
             messages.ShutdownFramework: self.executors.shutdown_framework,
-            messages.FrameworkToExecutor: self.executors.message,
-            messages.StatusUpdateAcknowledgement: self.executors.acknowledged,
+            messages.FrameworkToExecutor: self.executors.forward_message,
+            messages.StatusUpdateAcknowledgement: self.executors.on_acknowledgement,
         }
-        disk.lives += 1
+        disk.run_count += 1
 
     # Life cycle
 
-    def begin(self, delay: float = 0.0) -> None:
+    def recover_and_register(self, delay: float = 0.0) -> None:
         """Recover the checkpointed executors, then register after at least `delay` seconds."""
         if self.disk.executors:
             self.recovering = True
             has_running_executors = self.executors.recover()
             timeout = self.settings.reregistration_timeout if has_running_executors else 0.0
-            self.after(timeout, self._finish_recovery, delay)
+            self.dispatch_after(timeout, self._finish_recovery, delay)
         else:
             self.register(delay)
 
@@ -89,21 +89,21 @@ class Agent(Daemon):
             if executor.phase == "registering":
                 self._missing_executors.append(executor)
             elif executor.phase == "running":
-                self.executors.deliver(executor)
+                self.executors.deliver_queued_tasks(executor)
         self.register(delay)
 
     def kill(self) -> None:
         """Act on SIGKILL: close all connections, but leave the containers running."""
         if not self.running:
             return
-        self.end()
+        self.terminate()
         if self._connection is not None:
             self._connection.close()
         for executor in self.disk.executors.values():
             if executor.stream is not None:
                 executor.stream.close()
             executor.stream = None
-            executor.ending = Ending()
+            executor.termination = Termination()
             if executor.phase in ("running", "terminating"):
                 # A pending shutdown is not checkpointed.  The executor may still exit by itself.
                 executor.phase = "registering"
@@ -112,20 +112,20 @@ class Agent(Daemon):
         """Crash, as Mesos does after a failed assertion."""
         self.kill()
 
-    def leave(self) -> None:
+    def leave_cluster(self) -> None:
         """Give up the agent ID, destroy all executors without reporting their tasks, and exit."""
         self.disk.agent_id = ""
         for executor in list(self.disk.executors.values()):
-            executor.silent = True
+            executor.updates_suppressed = True
             self.executors.destroy(executor)
         self.disk.updates.clear()
         self.kill()
 
     def unregister(self) -> None:
         """Act on SIGUSR1: unregister from the master, destroy all executors, and exit."""
-        self.tell(messages.UnregisterSlave())
+        self.send_to_master(messages.UnregisterSlave())
         connection, self._connection = self._connection, None
-        self.leave()
+        self.leave_cluster()
         if connection is not None:
             connection.close()
 
@@ -136,9 +136,9 @@ class Agent(Daemon):
         if self._next_attempt is None and not self.recovering:
             self._attempts = 0
             backoff = self.settings.registration_backoff * self._random.random()
-            self._next_attempt = self.after(delay + backoff, self._attempt_registration)
+            self._next_attempt = self.dispatch_after(delay + backoff, self._attempt_registration)
 
-    def hold_off(self, delay: float) -> None:
+    def reschedule_registration(self, delay: float) -> None:
         """Restart a registration in progress after `delay` seconds, with its backoff reset."""
         if self.master is None and self._next_attempt is not None:
             self._next_attempt.cancel()
@@ -152,29 +152,35 @@ class Agent(Daemon):
             if self._connection is not None:
                 self._connection.close()
             self._connection = stream
-            stream.on_end = lambda: self.do(self._on_connection_lost, stream)
+            stream.on_end = lambda: self.dispatch(self._on_connection_lost, stream)
             stream.send(self._registration_message())
         max_pause = self.settings.registration_backoff_max
         pause = min(max_pause, self.settings.registration_backoff * 2.0**self._attempts)
         self._attempts += 1
-        self._next_attempt = self.after(pause, self._attempt_registration)
+        self._next_attempt = self.dispatch_after(pause, self._attempt_registration)
 
     def _registration_message(self) -> messages.RegisterSlave:
         disk = self.disk
-        reported = [executor for executor in disk.executors.values() if not executor.silent]
-        launched = [task.reported() for executor in reported for task in executor.launched.values()]
-        queued = [task.reported() for executor in reported for task in executor.queued.values()]
+        reported = [
+            executor for executor in disk.executors.values() if not executor.updates_suppressed
+        ]
+        launched = [
+            task.copy_for_master() for executor in reported for task in executor.launched.values()
+        ]
+        queued = [
+            task.copy_for_master() for executor in reported for task in executor.queued.values()
+        ]
         message_type = messages.ReregisterSlave if disk.agent_id else messages.RegisterSlave
         return message_type(
             info=disk.agent_info(),
             pid=disk.pid,
-            life=disk.lives,
+            run_number=disk.run_count,
             total=disk.total,
             tasks=(*launched, *queued),
             executors=tuple(
                 (executor.key, executor.info, executor.role)
                 for executor in disk.executors.values()
-                if executor.alive and not executor.command
+                if executor.alive and not executor.is_command_executor
             ),
             frameworks=tuple(disk.frameworks().values()),
         )
@@ -190,7 +196,7 @@ class Agent(Daemon):
             self._ping_timeout = message.total_ping_timeout
             if self._ping_timer is not None:
                 self._ping_timer.cancel()
-            self._ping_timer = self.after(self._ping_timeout, self._watch_pings)
+            self._ping_timer = self.dispatch_after(self._ping_timeout, self._watch_pings)
             self.updates.resume()
             self._destroy_missing_executors()
 
@@ -199,18 +205,18 @@ class Agent(Daemon):
         missing, self._missing_executors = self._missing_executors, []
         for executor in missing:
             if executor.phase == "registering":
-                self.executors.give_up_returning(executor)
+                self.executors.on_reregistration_timeout(executor)
 
     def _watch_pings(self) -> None:
         if self.master is None:
             return
         due = self.last_ping + self._ping_timeout
         if self.clock.now < due:
-            self._ping_timer = self.after(due - self.clock.now, self._watch_pings)
+            self._ping_timer = self.dispatch_after(due - self.clock.now, self._watch_pings)
         else:
-            self.master_is_silent()
+            self.on_ping_timeout()
 
-    def master_is_silent(self) -> None:
+    def on_ping_timeout(self) -> None:
         """Treat the master as lost, because it has not pinged for too long."""
         self.disconnect()
 
@@ -227,20 +233,20 @@ class Agent(Daemon):
         self.updates.paused = True
         self.register()
 
-    def tell(self, message: object) -> None:
+    def send_to_master(self, message: object) -> None:
         """Send a message to the master; without one it is lost."""
         if self.master is not None:
             self.master.send(message)
 
     # Messages from the master
 
-    def hear(self, message: object) -> None:
+    def on_master_message(self, message: object) -> None:
         """Pass the message to the handler for its type."""
         self._handlers[type(message)](message)
 
     def _on_ping(self, message: messages.PingSlave) -> None:
         self.last_ping = self.clock.now
-        self.tell(messages.PongSlave())
+        self.send_to_master(messages.PongSlave())
         if not message.connected and self.master is not None:
             self.disconnect()
 
@@ -269,7 +275,7 @@ class ExecutorCalls:
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
 
-    def caller(self, call: Like) -> Executor:
+    def calling_executor(self, call: JsonView) -> Executor:
         """Return the executor that made the call.  Raises Refused if the call is not allowed."""
         subscribes = call["type"] == "SUBSCRIBE"
         if self._agent.recovering and not subscribes:
@@ -285,14 +291,14 @@ class ExecutorCalls:
             raise Refused(403, "Executor is not subscribed")
         return executor
 
-    def take(self, executor: Executor, call: Like) -> None:
+    def handle_call(self, executor: Executor, call: JsonView) -> None:
         """Handle an executor's UPDATE or MESSAGE call."""
         if call["type"] == "UPDATE":
             self._handle_update(executor, call["update"]["status"])
         elif call["type"] == "MESSAGE":
-            self._agent.tell(ExecutorToFramework(*executor.key, call["message"]["data"]))
+            self._agent.send_to_master(ExecutorToFramework(*executor.key, call["message"]["data"]))
 
-    def subscribe(self, executor: Executor, subscribe: Like, stream: Stream) -> None:
+    def subscribe(self, executor: Executor, subscribe: JsonView, stream: Stream) -> None:
         """Handle SUBSCRIBE: attach the stream, take over pending updates and deliver tasks."""
         updates = [update["status"] for update in subscribe.get("unacknowledged_updates", ())]
         updates = [status for status in updates if "uuid" in status]
@@ -303,14 +309,14 @@ class ExecutorCalls:
         if executor.stream is not None:
             executor.stream.close()
         executor.stream = stream
-        stream.on_end = lambda: self._agent.do(self._on_stream_closed, executor, stream)
+        stream.on_end = lambda: self._agent.dispatch(self._on_stream_closed, executor, stream)
         if executor.phase == "terminating":
             stream.send({"type": "SHUTDOWN"})
             return
         executor.phase = "running"
         unacknowledged = (*subscribe.get("unacknowledged_tasks", ()), *updates)
         known_task_ids = {item["task_id"]["value"] for item in unacknowledged}
-        if self._agent.executors.drop_unnamed(executor, known_task_ids):
+        if self._agent.executors.drop_undelivered_tasks(executor, known_task_ids):
             return
         subscribed = {
             "executor_info": executor.info,
@@ -325,14 +331,14 @@ class ExecutorCalls:
             # The executor disconnected or died while its call was in transit.
             self._on_stream_closed(executor, stream)
         elif not self._agent.recovering:
-            self._agent.executors.deliver(executor)
+            self._agent.executors.deliver_queued_tasks(executor)
 
     def _on_stream_closed(self, executor: Executor, stream: Stream) -> None:
         # The executor may subscribe again.  It is terminated only when its process exits.
         if executor.stream is stream:
             executor.stream = None
 
-    def _handle_update(self, executor: Executor, received: Like) -> None:
+    def _handle_update(self, executor: Executor, received: JsonView) -> None:
         """Record, forward and acknowledge a status update.  Only acknowledge a duplicate."""
         agent_id = self._agent.disk.agent_id
         if received.get("agent_id", {}).get("value", agent_id) != agent_id:
@@ -340,13 +346,13 @@ class ExecutorCalls:
         status = {**received, "agent_id": {"value": agent_id}}
         status.setdefault("timestamp", self._agent.clock.now)
         task = executor.launched.get(status["task_id"]["value"])
-        if status["uuid"] in executor.seen:
+        if status["uuid"] in executor.seen_update_uuids:
             self._acknowledge(executor, status)
         elif task is None or task.terminal:
             # Mesos forwards it, but does not own it: no container_status, no ACKNOWLEDGED.
             self._agent.updates.add(executor.framework_id, status)
         else:
-            executor.seen[status["uuid"]] = None
+            executor.seen_update_uuids[status["uuid"]] = None
             status["container_status"] = self._container_status(executor, received)
             task.state = task.update_state = status["state"]
             task.update_uuid = status["uuid"]
@@ -354,7 +360,7 @@ class ExecutorCalls:
             self._agent.updates.add(executor.framework_id, status)
             self._acknowledge(executor, status)
 
-    def _container_status(self, executor: Executor, received: Like) -> Json:
+    def _container_status(self, executor: Executor, received: JsonView) -> Json:
         """Return the ContainerStatus for an update, keeping the executor's `network_infos`."""
         host_network = {"ip_addresses": [{"ip_address": self._agent.disk.info["hostname"]}]}
         networks = []
@@ -367,7 +373,7 @@ class ExecutorCalls:
         pid = getattr(executor.process, "pid", None)
         return status if pid is None else {**status, "executor_pid": pid}
 
-    def _acknowledge(self, executor: Executor, status: Like) -> None:
+    def _acknowledge(self, executor: Executor, status: JsonView) -> None:
         if executor.stream is not None:
             body = {"task_id": status["task_id"], "uuid": status["uuid"]}
             executor.stream.send({"type": "ACKNOWLEDGED", "acknowledged": body})

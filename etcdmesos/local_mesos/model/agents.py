@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.local_mesos.model import tasks
-from etcdmesos.local_mesos.model.books import AgentRecord, Books, Departed, Framework
 from etcdmesos.local_mesos.model.frameworks import Frameworks
 from etcdmesos.local_mesos.model.messages import (
     KillTask,
@@ -17,12 +16,13 @@ from etcdmesos.local_mesos.model.messages import (
     SlaveRegistered,
     UnregisterSlave,
 )
-from etcdmesos.local_mesos.model.offers import Offers
-from etcdmesos.local_mesos.model.operations import Announce
+from etcdmesos.local_mesos.model.offers import Allocator
+from etcdmesos.local_mesos.model.operations import PublishOperatorEvent
 from etcdmesos.local_mesos.model.process import Daemon, MasterSettings, Stream
+from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords, RegistryEntry
 from etcdmesos.local_mesos.model.tasks import Key, Task
 
-REMOVED = "REASON_AGENT_REMOVED"
+REASON_AGENT_REMOVED = "REASON_AGENT_REMOVED"
 
 
 class Agents:
@@ -31,10 +31,10 @@ class Agents:
     def __init__(
         self,
         daemon: Daemon,
-        records: Books,
-        allocator: Offers,
+        records: MasterRecords,
+        allocator: Allocator,
         frameworks: Frameworks,
-        publish: Announce,
+        publish: PublishOperatorEvent,
         settings: MasterSettings,
     ) -> None:
         self._daemon = daemon
@@ -52,12 +52,12 @@ class Agents:
         if agent_id in self._records.registry.gone:
             stream.send(Shutdown())
             return
-        stream.on_end = lambda: self._daemon.do(self._on_stream_closed, stream)
+        stream.on_end = lambda: self._daemon.dispatch(self._on_stream_closed, stream)
         if agent_id:
             self._reregister(agent_id, stream, request)
         else:
             self._register_new(stream, request)
-        self._allocator.soon()
+        self._allocator.request_allocation()
         if stream.closed:
             # The agent closed the connection while its request was in transit.
             self._on_stream_closed(stream)
@@ -69,7 +69,7 @@ class Agents:
             other for other in records.agents.values() if other.hostname == request.info["hostname"]
         ]
         for agent in same_host:
-            if agent.life == request.life:
+            if agent.run_number == request.run_number:
                 # The same process repeated its request before the confirmation reached it.
                 if agent.stream is not stream:
                     agent.stream.close()
@@ -80,7 +80,7 @@ class Agents:
                 return
         for agent in same_host:
             text = f"Agent {agent.hostname} removed: a new agent registered at the same address"
-            self._remove(agent, "TASK_LOST", text, REMOVED)
+            self._remove(agent, "TASK_LOST", text, REASON_AGENT_REMOVED)
         agent = self._admit(records.new_id("S"), stream, request)
         self._confirm_registration(agent)
 
@@ -92,16 +92,18 @@ class Agents:
         """Add the agent to the master's records and to the registry, and start pinging it."""
         now = self._daemon.clock.now
         info = {**request.info, "id": {"value": agent_id}}
-        agent = AgentRecord(agent_id, info, request.pid, request.life, request.total, stream, now)
+        agent = AgentRecord(
+            agent_id, info, request.pid, request.run_number, request.total, stream, now
+        )
         self._records.agents[agent_id] = agent
-        self._records.registry.admitted[agent_id] = Departed(info, request.pid, now)
-        self._publish("AGENT_ADDED", agent.for_operator())
-        self._daemon.after(self._settings.ping_timeout, self._ping, agent)
+        self._records.registry.admitted[agent_id] = RegistryEntry(info, request.pid, now)
+        self._publish("AGENT_ADDED", agent.to_operator_json())
+        self._daemon.dispatch_after(self._settings.ping_timeout, self._ping, agent)
         return agent
 
     def _reconnect(self, agent: AgentRecord, stream: Stream, request: RegisterSlave) -> None:
         agent.stream = stream
-        agent.life = request.life
+        agent.run_number = request.run_number
         agent.pid = request.pid
         agent.connected = True
         agent.unanswered_pings = 0
@@ -109,7 +111,7 @@ class Agents:
             # The agent's checkpointed resources win: an operation may never have reached it.
             self._rescind_offers(agent)
             agent.total = request.total
-        agent.free = None
+        agent.cached_available = None
 
     def _reregister(self, agent_id: str, stream: Stream, request: RegisterSlave) -> None:
         """Reregister an agent that got its ID from this master or from an earlier one."""
@@ -129,9 +131,9 @@ class Agents:
         self._recover_frameworks(agent, request)
         self._reconcile_tasks(agent, request, was_unreachable)
         self._confirm_registration(agent)
-        for framework_id, task_id in agent.kill_when_back:
+        for framework_id, task_id in agent.pending_kills:
             stream.send(KillTask(framework_id, task_id))
-        agent.kill_when_back.clear()
+        agent.pending_kills.clear()
 
     def _recover_frameworks(self, agent: AgentRecord, request: RegisterSlave) -> None:
         """Add the agent's frameworks that are new to this master, and shut down removed ones."""
@@ -144,14 +146,14 @@ class Agents:
                 now = self._daemon.clock.now
                 framework = Framework(framework_id, info, now, recovered=True)
                 records.frameworks[framework_id] = framework
-                self._frameworks.expect_back(framework)
+                self._frameworks.start_failover_timer(framework)
 
     def _reconcile_tasks(
         self, agent: AgentRecord, request: RegisterSlave, was_unreachable: bool
     ) -> None:
         """Bring the master's view of the agent's tasks and executors in line with its request."""
         agent.executors = {key: (info, role) for key, info, role in request.executors}
-        agent.free = None
+        agent.cached_available = None
         reported: set[Key] = set()
         for agent_task in request.tasks:
             key = (agent_task.framework_id, agent_task.id)
@@ -183,7 +185,9 @@ class Agents:
         self, framework: Framework, agent: AgentRecord, task: Task, state: str
     ) -> None:
         text, reason = "Unreachable agent re-reregistered", "REASON_AGENT_REREGISTERED"
-        self._update_task(framework, task, state, text, reason, agent.id, **task.last_said())
+        self._update_task(
+            framework, task, state, text, reason, agent.id, **task.reconciliation_fields()
+        )
 
     def _remove_unreported_task(self, agent: AgentRecord, key: Key) -> None:
         """Remove a task that the agent never received or forgot.  Report it gone if it was live."""
@@ -192,7 +196,7 @@ class Agents:
         if framework is not None and not task.terminal:
             text = "Task is unknown to the agent"
             self._update_task(framework, task, "TASK_GONE", text, "REASON_RECONCILIATION", agent.id)
-            framework.complete(task)
+            framework.add_completed_task(task)
 
     def _update_task(
         self,
@@ -205,7 +209,7 @@ class Agents:
         **extra_fields: Any,
     ) -> None:
         """Set the task's state, and send a master-generated update to scheduler and operators."""
-        state = tasks.legible(state, framework.info)
+        state = tasks.state_for_framework(state, framework.info)
         status = tasks.status(
             task.id,
             state,
@@ -233,7 +237,7 @@ class Agents:
 
     def _rescind_offers(self, agent: AgentRecord) -> None:
         for offer in self._records.offers_of(agent_id=agent.id):
-            self._allocator.take_back(offer, rescind=True)
+            self._allocator.remove_offer(offer, rescind=True)
 
     def _lose_uncheckpointed_tasks(self, agent: AgentRecord) -> None:
         """Drop the agent's tasks and executors of frameworks that do not use checkpointing."""
@@ -250,10 +254,10 @@ class Agents:
                     self._update_task(
                         framework, task, "TASK_LOST", text, reason, agent.id, **extra_fields
                     )
-                    framework.complete(task)
+                    framework.add_completed_task(task)
             for key in [key for key in agent.executors if key[0] == framework.id]:
                 del agent.executors[key]
-            agent.free = None
+            agent.cached_available = None
 
     def _ping(self, agent: AgentRecord) -> None:
         """Ping the agent periodically, and mark it unreachable after too many missed pings."""
@@ -264,20 +268,20 @@ class Agents:
             return
         agent.unanswered_pings += 1
         agent.stream.send(PingSlave(agent.connected))
-        self._daemon.after(self._settings.ping_timeout, self._ping, agent)
+        self._daemon.dispatch_after(self._settings.ping_timeout, self._ping, agent)
 
-    def pong(self, agent: AgentRecord, _message: PongSlave) -> None:
+    def on_pong(self, agent: AgentRecord, _message: PongSlave) -> None:
         agent.unanswered_pings = 0
 
     def _mark_unreachable(self, agent: AgentRecord) -> None:
-        entry = Departed(agent.info, agent.pid, self._daemon.clock.now)
+        entry = RegistryEntry(agent.info, agent.pid, self._daemon.clock.now)
         self._records.registry.unreachable[agent.id] = entry
-        self._remove(agent, "TASK_UNREACHABLE", "health check timed out", REMOVED)
+        self._remove(agent, "TASK_UNREACHABLE", "health check timed out", REASON_AGENT_REMOVED)
 
     def unregister(self, agent: AgentRecord, _message: UnregisterSlave) -> None:
         """Remove an agent that leaves the cluster after SIGUSR1."""
         text = f"Agent {agent.hostname} removed: the agent unregistered"
-        self._remove(agent, "TASK_LOST", text, REMOVED)
+        self._remove(agent, "TASK_LOST", text, REASON_AGENT_REMOVED)
 
     def mark_gone(self, agent_id: str) -> None:
         """Handle MARK_AGENT_GONE, by which the operator confirms that the agent never returns."""
@@ -312,24 +316,24 @@ class Agents:
             if framework is None:
                 continue
             if task.terminal:
-                framework.complete(task)
+                framework.add_completed_task(task)
                 continue
             self._update_task(framework, task, state, text, reason, agent.id, **extra_fields)
             if state == "TASK_UNREACHABLE":
                 framework.unreachable[task_id] = task
             else:
-                framework.complete(task)
+                framework.add_completed_task(task)
         event = {"agent_id": {"value": agent.id}}
         for framework in records.frameworks.values():
             framework.send("FAILURE", event)
         self._publish("AGENT_REMOVED", event)
-        self._allocator.soon()
+        self._allocator.request_allocation()
 
-    def give_up_recovered(self) -> None:
+    def mark_recovered_unreachable(self) -> None:
         """Mark the registry's agents unreachable if they did not reregister after a failover."""
         registry = self._records.registry
         now = self._daemon.clock.now
         for agent_id, entry in self._records.recovered.items():
             registry.admitted.pop(agent_id, None)
-            registry.unreachable[agent_id] = Departed(entry.info, entry.pid, now)
+            registry.unreachable[agent_id] = RegistryEntry(entry.info, entry.pid, now)
         self._records.recovered.clear()

@@ -17,7 +17,7 @@ from etcdmesos.local_mesos.model.messages import (
 )
 from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.resources import duration
-from etcdmesos.local_mesos.model.tasks import AgentDisk, Ending, Executor, Machine, Task
+from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Machine, Task, Termination
 
 if TYPE_CHECKING:
     from etcdmesos.local_mesos.model.agent import Agent
@@ -49,60 +49,62 @@ class Executors:
             self._disk.executors[key] = executor
             problem = self._machine.prepare(executor)
             if problem:
-                executor.ending = Ending(state="TASK_DROPPED", message=problem)
-                self.exited(executor, NEVER_STARTED)
+                executor.termination = Termination(state="TASK_DROPPED", message=problem)
+                self.on_exit(executor, NEVER_STARTED)
             else:
-                self._machine.fetch(executor, partial(self._agent.do, self._on_fetched, executor))
+                self._machine.fetch(
+                    executor, partial(self._agent.dispatch, self._on_fetched, executor)
+                )
         elif executor.phase == "terminating":
-            termination = Ending(state="TASK_DROPPED", message="Executor terminating")
+            termination = Termination(state="TASK_DROPPED", message="Executor terminating")
             self._send_terminal_update(executor, task, termination)
         else:
             executor.queued[task.id] = task
-            self.deliver(executor)
+            self.deliver_queued_tasks(executor)
 
     def _on_fetched(self, executor: Executor, succeeded: bool) -> None:
         """Start the executor's process, unless the fetch failed or it was killed meanwhile."""
         if executor.phase != "registering":
-            self.exited(executor, NEVER_STARTED)
+            self.on_exit(executor, NEVER_STARTED)
         elif not succeeded:
             text = f"Failed to fetch all URIs for container '{executor.container_id}'"
-            executor.ending = Ending(
+            executor.termination = Termination(
                 reason="REASON_CONTAINER_LAUNCH_FAILED",
                 message=f"Failed to launch container: {text}: exited with status 1",
             )
-            self.exited(executor, _EXIT_1)
+            self.on_exit(executor, _EXIT_1)
         elif not self._machine.start(executor):
-            self.exited(executor, _EXIT_1)
+            self.on_exit(executor, _EXIT_1)
         else:
             timeout = self._agent.settings.registration_timeout
-            self._agent.after(timeout, self._registration_timed_out, executor)
+            self._agent.dispatch_after(timeout, self._registration_timed_out, executor)
 
     def _registration_timed_out(self, executor: Executor) -> None:
         if executor.phase == "registering" and not self._agent.recovering:
             seconds = duration(self._agent.settings.registration_timeout)
-            executor.ending = Ending(
+            executor.termination = Termination(
                 reason="REASON_EXECUTOR_REGISTRATION_TIMEOUT",
                 message=f"Executor did not register within {seconds}",
             )
             self.destroy(executor)
 
-    def deliver(self, executor: Executor) -> None:
+    def deliver_queued_tasks(self, executor: Executor) -> None:
         """Send the queued tasks to the executor, if it is subscribed."""
         if executor.phase != "running" or executor.stream is None:
             return
         queued, executor.queued = executor.queued, {}
         for task in queued.values():
             executor.launched[task.id] = task
-            if task is not executor.first:
+            if task is not executor.first_task:
                 self._machine.mount(executor, task)
             executor.stream.send({"type": "LAUNCH", "launch": {"task": task.info}})
 
-    def drop_unnamed(self, executor: Executor, known_task_ids: set[str]) -> bool:
+    def drop_undelivered_tasks(self, executor: Executor, known_task_ids: set[str]) -> bool:
         """Drop the staging tasks that a resubscribing executor does not know.
 
         If that leaves the executor idle and it never sent an update, shut it down and return True.
         """
-        termination = Ending(
+        termination = Termination(
             state="TASK_DROPPED",
             reason="REASON_AGENT_RESTARTED",
             message="Task launched during agent restart",
@@ -111,7 +113,7 @@ class Executors:
         unknown = [t for t in launched if t.state == "TASK_STAGING" and t.id not in known_task_ids]
         for task in unknown:
             self._send_terminal_update(executor, task, termination)
-        must_shut_down = bool(unknown) and executor.idle and not executor.seen
+        must_shut_down = bool(unknown) and executor.idle and not executor.seen_update_uuids
         if must_shut_down:
             self.shut_down(executor)
         return must_shut_down
@@ -126,7 +128,7 @@ class Executors:
                 continue
             if not executor.framework_info.get("checkpoint"):
                 # Without checkpointing, a restarted agent has no record of the executor.
-                executor.silent = True
+                executor.updates_suppressed = True
                 self.destroy(executor)
             elif self._machine.runs(executor):
                 any_running = True
@@ -136,10 +138,10 @@ class Executors:
                 self._mark_terminated(executor)
         return any_running
 
-    def give_up_returning(self, executor: Executor) -> None:
+    def on_reregistration_timeout(self, executor: Executor) -> None:
         """Destroy an executor that did not subscribe again after the agent's restart."""
         seconds = duration(self._agent.settings.reregistration_timeout)
-        executor.ending = Ending(
+        executor.termination = Termination(
             state="TASK_GONE",
             reason="REASON_EXECUTOR_REREGISTRATION_TIMEOUT",
             message=f"Executor did not reregister within {seconds}",
@@ -157,7 +159,7 @@ class Executors:
             if executor.framework_id != message.framework_id or not executor.alive:
                 continue
             if message.task_id in executor.queued:
-                termination = Ending(
+                termination = Termination(
                     state="TASK_KILLED",
                     reason="REASON_TASK_KILLED_DURING_LAUNCH",
                     message="Killed before delivery to the executor",
@@ -187,7 +189,7 @@ class Executors:
         if executor.stream is not None:
             executor.stream.send({"type": "SHUTDOWN"})
         grace = executor.grace_seconds(self._agent.settings.shutdown_grace)
-        self._agent.after(grace, self._on_grace_period_expired, executor)
+        self._agent.dispatch_after(grace, self._on_grace_period_expired, executor)
 
     def _on_grace_period_expired(self, executor: Executor) -> None:
         if executor.phase == "terminating":
@@ -204,7 +206,7 @@ class Executors:
         self._agent.updates.drop_framework(message.framework_id)
         for executor in list(self._disk.executors.values()):
             if executor.framework_id == message.framework_id:
-                executor.silent = True
+                executor.updates_suppressed = True
                 if executor.alive:
                     self.shut_down(executor)
                 else:
@@ -216,12 +218,12 @@ class Executors:
             executor.phase = "terminating"
             self._machine.kill(executor)
 
-    def exited(self, executor: Executor, wait_status: int) -> None:
+    def on_exit(self, executor: Executor, wait_status: int) -> None:
         """Report the executor's exit to the master, and then the end of its tasks."""
         if not executor.alive:
             return
-        if not executor.command:
-            self._agent.tell(ExitedExecutor(*executor.key, wait_status))
+        if not executor.is_command_executor:
+            self._agent.send_to_master(ExitedExecutor(*executor.key, wait_status))
         self._mark_terminated(executor)
 
     def _mark_terminated(self, executor: Executor) -> None:
@@ -229,17 +231,19 @@ class Executors:
         if executor.stream is not None:
             executor.stream.close()
         executor.stream = None
-        if not executor.silent:
+        if not executor.updates_suppressed:
             active = [task for task in executor.launched.values() if not task.terminal]
             queued, executor.queued = executor.queued, {}
             for task in (*active, *queued.values()):
-                self._send_terminal_update(executor, task, executor.ending)
+                self._send_terminal_update(executor, task, executor.termination)
         self._complete_if_done(executor)
 
-    def _send_terminal_update(self, executor: Executor, task: Task, termination: Ending) -> None:
+    def _send_terminal_update(
+        self, executor: Executor, task: Task, termination: Termination
+    ) -> None:
         status = tasks.status(
             task.id,
-            tasks.legible(termination.state, executor.framework_info),
+            tasks.state_for_framework(termination.state, executor.framework_info),
             message=termination.message,
             source="SOURCE_AGENT",
             reason=termination.reason,
@@ -253,13 +257,13 @@ class Executors:
         executor.launched.setdefault(task.id, task)
         self._agent.updates.add(executor.framework_id, status)
 
-    def acknowledged(self, message: StatusUpdateAcknowledgement) -> None:
+    def on_acknowledgement(self, message: StatusUpdateAcknowledgement) -> None:
         """Handle a scheduler's acknowledgement, and complete the task if it was for a terminal
         update."""
         status = self._agent.updates.acknowledge(
             message.framework_id, message.task_id, message.uuid
         )
-        if status is None or not tasks.terminal(status["state"]):
+        if status is None or not tasks.is_terminal(status["state"]):
             return
         for executor in list(self._disk.executors.values()):
             if (
@@ -271,17 +275,17 @@ class Executors:
 
     def _complete_if_done(self, executor: Executor) -> None:
         """Mark a terminated executor completed once no update is pending.  Its sandbox stays."""
-        if executor.alive or (executor.launched and not executor.silent):
+        if executor.alive or (executor.launched and not executor.updates_suppressed):
             return
         if self._disk.executors.get(executor.key) is executor:
             del self._disk.executors[executor.key]
             executor.completed.extend(executor.launched.values())
             executor.launched.clear()
-            self._disk.ended.append(executor)
+            self._disk.completed_executors.append(executor)
 
     # Messages
 
-    def message(self, message: FrameworkToExecutor) -> None:
+    def forward_message(self, message: FrameworkToExecutor) -> None:
         """Forward a scheduler's framework message to the executor, if it is subscribed."""
         executor = self._disk.executors.get((message.framework_id, message.executor_id))
         if executor is not None and executor.stream is not None:

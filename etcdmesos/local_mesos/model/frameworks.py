@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.local_mesos.model import tasks, validation
-from etcdmesos.local_mesos.model.books import AgentRecord, Books, Framework
 from etcdmesos.local_mesos.model.messages import (
     ExecutorToFramework,
     ExitedExecutor,
@@ -20,9 +19,10 @@ from etcdmesos.local_mesos.model.messages import (
     StatusUpdateAcknowledgement,
     UpdateFramework,
 )
-from etcdmesos.local_mesos.model.offers import Offers
-from etcdmesos.local_mesos.model.operations import Announce
-from etcdmesos.local_mesos.model.process import Clock, Daemon, Json, Like, Stream
+from etcdmesos.local_mesos.model.offers import Allocator
+from etcdmesos.local_mesos.model.operations import PublishOperatorEvent
+from etcdmesos.local_mesos.model.process import Clock, Daemon, Json, JsonView, Stream
+from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords
 from etcdmesos.local_mesos.model.tasks import Task
 
 # These FrameworkInfo fields keep their first values when a framework subscribes again.
@@ -33,7 +33,12 @@ class Frameworks:
     """The frameworks of one master."""
 
     def __init__(
-        self, daemon: Daemon, records: Books, allocator: Offers, heartbeat: float, publish: Announce
+        self,
+        daemon: Daemon,
+        records: MasterRecords,
+        allocator: Allocator,
+        heartbeat: float,
+        publish: PublishOperatorEvent,
     ) -> None:
         self._daemon = daemon
         self._records = records
@@ -41,7 +46,9 @@ class Frameworks:
         self._heartbeat_interval = heartbeat
         self._publish = publish
 
-    def subscribe(self, subscribe: Like, stream: Stream, stream_id: str, master_info: Json) -> None:
+    def subscribe(
+        self, subscribe: JsonView, stream: Stream, stream_id: str, master_info: Json
+    ) -> None:
         """Handle SUBSCRIBE: send SUBSCRIBED on the stream, or send ERROR and close it."""
         info = dict(subscribe["framework_info"])
         framework_id = info.get("id", {}).get("value", "")
@@ -55,7 +62,7 @@ class Frameworks:
         framework.stream, framework.stream_id = stream, stream_id
         framework.recovered = False
         framework.suppressed = set(subscribe.get("suppressed_roles", ()))
-        stream.on_end = lambda: self._daemon.do(self._on_stream_closed, stream)
+        stream.on_end = lambda: self._daemon.dispatch(self._on_stream_closed, stream)
         subscribed = {
             "framework_id": {"value": framework.id},
             "heartbeat_interval_seconds": self._heartbeat_interval,
@@ -66,12 +73,12 @@ class Frameworks:
         for agent in self._records.agents.values() if resubscribes else ():
             # This makes the agent resend unacknowledged updates to the new scheduler.
             agent.stream.send(UpdateFramework(framework.info))
-        self._allocator.soon()
+        self._allocator.request_allocation()
         if stream.closed:
             # The scheduler closed the connection while its call was in transit.
             self._on_stream_closed(stream)
 
-    def _subscribe_error(self, framework_id: str, subscribe: Like) -> str:
+    def _subscribe_error(self, framework_id: str, subscribe: JsonView) -> str:
         """Return why the master rejects the subscription, or "" if it is valid."""
         if framework_id in self._records.completed_frameworks:
             return "Framework has been removed"
@@ -95,8 +102,8 @@ class Frameworks:
             kind = "FRAMEWORK_UPDATED"
             info |= {name: framework.info[name] for name in _UNCHANGEABLE}
             self._fail_over(framework)
-        framework.describe({**info, "id": {"value": framework.id}})
-        self._publish(kind, {"framework": framework.for_operator()})
+        framework.update_info({**info, "id": {"value": framework.id}})
+        self._publish(kind, {"framework": framework.to_operator_json()})
         return framework
 
     def _fail_over(self, framework: Framework) -> None:
@@ -105,13 +112,13 @@ class Frameworks:
         if framework.stream is not None:
             framework.send("ERROR", {"message": "Framework failed over"})
             self._close_stream(framework)
-        if framework.failover is not None:
-            framework.failover.cancel()
-            framework.failover = None
+        if framework.failover_timer is not None:
+            framework.failover_timer.cancel()
+            framework.failover_timer = None
 
     def _remove_offers(self, framework: Framework) -> None:
         for offer in self._records.offers_of(framework_id=framework.id):
-            self._allocator.take_back(offer, rescind=False)
+            self._allocator.remove_offer(offer, rescind=False)
 
     def _close_stream(self, framework: Framework) -> None:
         stream, framework.stream = framework.stream, None
@@ -121,7 +128,9 @@ class Frameworks:
     def _send_heartbeats(self, framework: Framework, stream: Stream) -> None:
         if framework.stream is stream:
             framework.send("HEARTBEAT")
-            self._daemon.after(self._heartbeat_interval, self._send_heartbeats, framework, stream)
+            self._daemon.dispatch_after(
+                self._heartbeat_interval, self._send_heartbeats, framework, stream
+            )
 
     def _on_stream_closed(self, stream: Stream) -> None:
         for framework in list(self._records.frameworks.values()):
@@ -133,13 +142,15 @@ class Frameworks:
         self._close_stream(framework)
         self._remove_offers(framework)
         framework.filters.clear()  # its next scheduler may want what this one has declined
-        self.expect_back(framework)
-        self._allocator.soon()
+        self.start_failover_timer(framework)
+        self._allocator.request_allocation()
 
-    def expect_back(self, framework: Framework) -> None:
+    def start_failover_timer(self, framework: Framework) -> None:
         """Remove the framework unless its scheduler subscribes in time."""
         timeout = max(0.0, framework.info["failover_timeout"])
-        framework.failover = self._daemon.after(timeout, self._on_failover_timeout, framework)
+        framework.failover_timer = self._daemon.dispatch_after(
+            timeout, self._on_failover_timeout, framework
+        )
 
     def _on_failover_timeout(self, framework: Framework) -> None:
         if not framework.connected:
@@ -154,8 +165,8 @@ class Frameworks:
         if records.frameworks.get(framework.id) is not framework:
             return
         self._close_stream(framework)
-        if framework.failover is not None:
-            framework.failover.cancel()
+        if framework.failover_timer is not None:
+            framework.failover_timer.cancel()
         self._remove_offers(framework)
         for agent in records.agents.values():
             agent.stream.send(ShutdownFramework(framework.id))
@@ -163,17 +174,17 @@ class Frameworks:
                 task = agent.tasks.pop(key)
                 if not task.terminal:
                     task.state = "TASK_KILLED"
-                framework.complete(task)
+                framework.add_completed_task(task)
             for key in [key for key in agent.executors if key[0] == framework.id]:
                 del agent.executors[key]
-            agent.free = None
+            agent.cached_available = None
         framework.unregistered_time = self._daemon.clock.now
-        records.retire(framework)
+        records.complete_framework(framework)
         self._publish("FRAMEWORK_REMOVED", {"framework_info": framework.info})
-        self._allocator.soon()
+        self._allocator.request_allocation()
 
 
-def _id(body: Like, name: str) -> str:
+def _id(body: JsonView, name: str) -> str:
     """Return the value of the ID field `name` in a call, or "" if it is absent."""
     return str(body.get(name, {}).get("value", ""))
 
@@ -181,7 +192,13 @@ def _id(body: Like, name: str) -> str:
 class TaskCalls:
     """Handles the calls and messages about launched tasks and their executors."""
 
-    def __init__(self, clock: Clock, records: Books, allocator: Offers, publish: Announce) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        records: MasterRecords,
+        allocator: Allocator,
+        publish: PublishOperatorEvent,
+    ) -> None:
         self._clock = clock
         self._records = records
         self._allocator = allocator
@@ -189,7 +206,7 @@ class TaskCalls:
 
     # Messages from agents
 
-    def status_update(self, agent: AgentRecord, update: StatusUpdate) -> None:
+    def on_status_update(self, agent: AgentRecord, update: StatusUpdate) -> None:
         """Record a status update, and forward it to the scheduler."""
         framework = self._records.frameworks.get(update.framework_id)
         if framework is None:
@@ -211,10 +228,10 @@ class TaskCalls:
         updated = {"framework_id": framework_id, "status": update.status, "state": task.state}
         self._publish("TASK_UPDATED", updated)
         if task.terminal:
-            agent.free = None
-            self._allocator.soon()
+            agent.cached_available = None
+            self._allocator.request_allocation()
 
-    def executor_said(self, agent: AgentRecord, received: ExecutorToFramework) -> None:
+    def on_executor_message(self, agent: AgentRecord, received: ExecutorToFramework) -> None:
         """Forward an executor's framework message to the scheduler."""
         framework = self._records.frameworks.get(received.framework_id)
         if framework is not None:
@@ -222,11 +239,11 @@ class TaskCalls:
             message = {"agent_id": agent_id, "executor_id": executor_id, "data": received.data}
             framework.send("MESSAGE", message)
 
-    def executor_exited(self, agent: AgentRecord, exited: ExitedExecutor) -> None:
+    def on_executor_exited(self, agent: AgentRecord, exited: ExitedExecutor) -> None:
         """Free the executor's resources, and send FAILURE to its scheduler."""
         executor = agent.executors.pop((exited.framework_id, exited.executor_id), None)
-        agent.free = None
-        self._allocator.soon()
+        agent.cached_available = None
+        self._allocator.request_allocation()
         framework = self._records.frameworks.get(exited.framework_id)
         if executor is not None and framework is not None:
             executor_id, agent_id = {"value": exited.executor_id}, {"value": agent.id}
@@ -240,7 +257,7 @@ class TaskCalls:
         agent = self._records.agents.get(agent_id)
         return agent if agent is not None and agent.connected else None
 
-    def acknowledge(self, framework: Framework, body: Like) -> None:
+    def acknowledge(self, framework: Framework, body: JsonView) -> None:
         """Forward ACKNOWLEDGE to the agent, and complete the task if the update was terminal."""
         agent = self._connected_agent(_id(body, "agent_id"))
         if agent is None:
@@ -248,12 +265,12 @@ class TaskCalls:
         task_id = _id(body, "task_id")
         uuid = body["uuid"]
         task = agent.tasks.get((framework.id, task_id))
-        if task is not None and task.update_uuid == uuid and tasks.terminal(task.update_state):
-            framework.complete(agent.tasks.pop((framework.id, task_id)))
-            agent.free = None
+        if task is not None and task.update_uuid == uuid and tasks.is_terminal(task.update_state):
+            framework.add_completed_task(agent.tasks.pop((framework.id, task_id)))
+            agent.cached_available = None
         agent.stream.send(StatusUpdateAcknowledgement(framework.id, task_id, uuid))
 
-    def kill(self, framework: Framework, body: Like) -> None:
+    def kill(self, framework: Framework, body: JsonView) -> None:
         """Forward KILL to the task's agent.  If the task is unknown, reconcile it instead."""
         task_id, agent_id = _id(body, "task_id"), _id(body, "agent_id")
         agent_and_task = self._records.find_task(framework.id, task_id)
@@ -266,22 +283,22 @@ class TaskCalls:
         if agent.connected:
             agent.stream.send(KillTask(framework.id, task_id, body.get("kill_policy")))
         else:
-            agent.kill_when_back.append((framework.id, task_id))
+            agent.pending_kills.append((framework.id, task_id))
 
-    def shutdown(self, framework: Framework, body: Like) -> None:
+    def shutdown(self, framework: Framework, body: JsonView) -> None:
         """Forward SHUTDOWN to the executor's agent."""
         agent = self._connected_agent(_id(body, "agent_id"))
         if agent is not None:
             agent.stream.send(ShutdownExecutor(framework.id, _id(body, "executor_id")))
 
-    def message(self, framework: Framework, body: Like) -> None:
+    def message(self, framework: Framework, body: JsonView) -> None:
         """Forward MESSAGE to the executor's agent."""
         agent = self._connected_agent(_id(body, "agent_id"))
         if agent is not None:
             executor_id = _id(body, "executor_id")
             agent.stream.send(FrameworkToExecutor(framework.id, executor_id, body["data"]))
 
-    def reconcile(self, framework: Framework, body: Like) -> None:
+    def reconcile(self, framework: Framework, body: JsonView) -> None:
         """Handle RECONCILE for the listed tasks, or for all tasks if the list is empty.
 
         Implicit reconciliation covers only tasks on registered agents, not unreachable tasks.
@@ -322,7 +339,9 @@ class TaskCalls:
     def _send_latest_state(self, framework: Framework, agent: AgentRecord, task: Task) -> None:
         state = task.update_state or task.state
         text = "Latest task state"
-        self._send_reconciliation(framework, task.id, agent.id, state, text, **task.last_said())
+        self._send_reconciliation(
+            framework, task.id, agent.id, state, text, **task.reconciliation_fields()
+        )
 
     def _send_reconciliation(
         self,
@@ -335,7 +354,7 @@ class TaskCalls:
     ) -> None:
         status = tasks.status(
             task_id,
-            tasks.legible(state, framework.info),
+            tasks.state_for_framework(state, framework.info),
             message=f"Reconciliation: {text}",
             reason="REASON_RECONCILIATION",
             agent_id=agent_id or None,

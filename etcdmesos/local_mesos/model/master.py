@@ -9,11 +9,18 @@ from typing import Any
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.model import messages
 from etcdmesos.local_mesos.model.agents import Agents
-from etcdmesos.local_mesos.model.books import AgentRecord, Books, Framework, Registry
 from etcdmesos.local_mesos.model.frameworks import Frameworks, TaskCalls
-from etcdmesos.local_mesos.model.offers import Offers
-from etcdmesos.local_mesos.model.operations import Accepting
-from etcdmesos.local_mesos.model.process import Clock, Daemon, Json, Like, MasterSettings, Stream
+from etcdmesos.local_mesos.model.offers import Allocator
+from etcdmesos.local_mesos.model.operations import AcceptHandler
+from etcdmesos.local_mesos.model.process import (
+    Clock,
+    Daemon,
+    Json,
+    JsonView,
+    MasterSettings,
+    Stream,
+)
+from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords, Registry
 
 
 class Master(Daemon):
@@ -31,21 +38,23 @@ class Master(Daemon):
         self.settings = settings
         self.recovering = False
         """Whether the master is still reading its registry, and so refuses schedulers."""
-        self.observers: list[Stream] = []
+        self.operator_subscribers: list[Stream] = []
         """The event streams of the operator API's subscribers."""
-        records = self.books = Books(master_id, registry, clock.now)
-        offers = self.offers = Offers(
+        records = self.records = MasterRecords(master_id, registry, clock.now)
+        offers = self.offers = Allocator(
             self, records, random, settings.allocation_interval, settings.region
         )
         self.frameworks = Frameworks(
-            self, records, offers, settings.heartbeat_interval, self.announce
+            self, records, offers, settings.heartbeat_interval, self.publish_operator_event
         )
-        self.agents = Agents(self, records, offers, self.frameworks, self.announce, settings)
-        self.accepting = Accepting(clock, records, offers, self.announce)
-        tasks = TaskCalls(clock, records, offers, self.announce)
-        self._call_handlers: dict[str, Callable[[Framework, Like], None]] = {
+        self.agents = Agents(
+            self, records, offers, self.frameworks, self.publish_operator_event, settings
+        )
+        self.accept_handler = AcceptHandler(clock, records, offers, self.publish_operator_event)
+        tasks = TaskCalls(clock, records, offers, self.publish_operator_event)
+        self._call_handlers: dict[str, Callable[[Framework, JsonView], None]] = {
             "TEARDOWN": lambda framework, _body: self.frameworks.remove(framework),
-            "ACCEPT": self.accepting.accept,
+            "ACCEPT": self.accept_handler.accept,
             "DECLINE": offers.decline,
             "REVIVE": offers.revive,
             "SUPPRESS": offers.suppress,
@@ -56,19 +65,21 @@ class Master(Daemon):
             "MESSAGE": tasks.message,
         }
         self._message_handlers: dict[type, Callable[[AgentRecord, Any], None]] = {
-            messages.StatusUpdate: tasks.status_update,
-            messages.ExitedExecutor: tasks.executor_exited,
-            messages.ExecutorToFramework: tasks.executor_said,
-            messages.PongSlave: self.agents.pong,
+            messages.StatusUpdate: tasks.on_status_update,
+            messages.ExitedExecutor: tasks.on_executor_exited,
+            messages.ExecutorToFramework: tasks.on_executor_message,
+            messages.PongSlave: self.agents.on_pong,
             messages.UnregisterSlave: self.agents.unregister,
         }
 
     def start(self, recovery: float = 0.0) -> None:
         """Start allocating.  If the registry has agents, recover for `recovery` seconds."""
-        if self.books.recovered:
+        if self.records.recovered:
             self.recovering = recovery > 0
-            self.after(recovery, self._finish_recovery)
-            self.after(self.settings.reregister_timeout, self.agents.give_up_recovered)
+            self.dispatch_after(recovery, self._finish_recovery)
+            self.dispatch_after(
+                self.settings.reregister_timeout, self.agents.mark_recovered_unreachable
+            )
         self.offers.start()
 
     def _finish_recovery(self) -> None:
@@ -76,12 +87,12 @@ class Master(Daemon):
 
     # Schedulers
 
-    def caller(self, framework_id: str, stream_id: str | None) -> Framework:
+    def calling_framework(self, framework_id: str, stream_id: str | None) -> Framework:
         """Return the framework that made a call.
 
         Raises Refused unless it is subscribed with this stream ID.
         """
-        framework = self.books.frameworks.get(framework_id)
+        framework = self.records.frameworks.get(framework_id)
         if framework is None:
             raise Refused(400, "Framework cannot be found")
         if not framework.connected:
@@ -97,7 +108,7 @@ class Master(Daemon):
             raise Refused(400, text)
         return framework
 
-    def carry_out(self, framework: Framework, call: Like) -> None:
+    def handle_scheduler_call(self, framework: Framework, call: JsonView) -> None:
         """Handle any call but SUBSCRIBE.  Calls that the model does not support are ignored."""
         kind = call["type"]
         if kind in self._call_handlers:
@@ -105,25 +116,27 @@ class Master(Daemon):
 
     # Agents
 
-    def hear(self, stream: Stream, message: Any) -> None:
+    def on_agent_message(self, stream: Stream, message: Any) -> None:
         """Handle an agent's message.  From an unregistered agent, accept only a registration."""
         if isinstance(message, messages.RegisterSlave):
             self.agents.register(stream, message)
             return
-        for agent in self.books.agents.values():
+        for agent in self.records.agents.values():
             if agent.stream is stream:
-                self.take(agent, message)
+                self.handle_registered_agent_message(agent, message)
                 return
 
-    def take(self, agent: AgentRecord, message: Any) -> None:
+    def handle_registered_agent_message(self, agent: AgentRecord, message: Any) -> None:
         """Pass the message to the handler for its type."""
         self._message_handlers[type(message)](agent, message)
 
     # Operators
 
-    def announce(self, kind: str, body: Json) -> None:
+    def publish_operator_event(self, kind: str, body: Json) -> None:
         """Send an event to the subscribers of the operator API."""
-        if self.observers:
-            self.observers = [stream for stream in self.observers if not stream.closed]
-            for subscriber in self.observers:
+        if self.operator_subscribers:
+            self.operator_subscribers = [
+                stream for stream in self.operator_subscribers if not stream.closed
+            ]
+            for subscriber in self.operator_subscribers:
                 subscriber.send({"type": kind, kind.lower(): body})

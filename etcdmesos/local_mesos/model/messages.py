@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from attrs import define, field, frozen
 
-from etcdmesos.local_mesos.model.process import Daemon, Json, Like
+from etcdmesos.local_mesos.model.process import Daemon, Json, JsonView
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.local_mesos.model.tasks import Key, Task
 
@@ -23,12 +23,12 @@ class RegisterSlave:
     info: Json
     """The AgentInfo.  It has an `id` if a master has assigned one."""
     pid: str
-    life: int
+    run_number: int
     """The number of this run of the agent process.  It identifies a repeated request."""
     total: Resources = field(repr=False)
     """All of the agent's resources, including the reserved ones."""
     tasks: tuple[Task, ...] = ()
-    executors: tuple[tuple[Key, Like, str], ...] = ()
+    executors: tuple[tuple[Key, JsonView, str], ...] = ()
     """The key, ExecutorInfo and role of each live executor."""
     frameworks: tuple[Json, ...] = ()
 
@@ -160,7 +160,7 @@ class UpdateStream:
     attempt: int = 0
 
 
-class Updates:
+class StatusUpdateManager:
     """Sends and retries an agent's status updates.  The streams are checkpointed on its disk."""
 
     def __init__(
@@ -241,7 +241,7 @@ class Updates:
         )
         stream.attempt += 1
         head = stream.pending[0]
-        self._daemon.after(
+        self._daemon.dispatch_after(
             stream.interval, self._retry_if_unacknowledged, stream, head, stream.attempt
         )
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from random import Random
 
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.books import AgentRecord, Books, Filter, Framework, Offer
-from etcdmesos.local_mesos.model.process import Daemon, Json, Like
+from etcdmesos.local_mesos.model.process import Daemon, Json, JsonView
+from etcdmesos.local_mesos.model.records import AgentRecord, Filter, Framework, MasterRecords, Offer
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.mesos.offers import Unavailability
 
@@ -28,7 +28,7 @@ def allocatable(free: Resources) -> bool:
     return free.scalar("cpus") >= _MIN_CPUS or free.scalar("mem") >= _MIN_MEM
 
 
-def share(allocated: Resources, total: Resources) -> float:
+def dominant_share(allocated: Resources, total: Resources) -> float:
     """Return the largest fraction of any one scalar resource that is allocated."""
     names = {resources.name_of(kind) for kind in allocated.scalars}
     return max(
@@ -36,11 +36,11 @@ def share(allocated: Resources, total: Resources) -> float:
     )
 
 
-class Offers:
+class Allocator:
     """Offers the agents' free resources to frameworks."""
 
     def __init__(
-        self, daemon: Daemon, records: Books, random: Random, interval: float, region: str
+        self, daemon: Daemon, records: MasterRecords, random: Random, interval: float, region: str
     ) -> None:
         """Create an allocator.  Agents outside `region` go only to REGION_AWARE frameworks."""
         self._daemon = daemon
@@ -58,7 +58,7 @@ class Offers:
 
     def _schedule_cycle(self, seconds: float) -> None:
         self._cycle_scheduled = True
-        self._daemon.after(seconds, self._run_cycle)
+        self._daemon.dispatch_after(seconds, self._run_cycle)
 
     def _run_cycle(self) -> None:
         # The cycle stops while no framework wants offers.  `request_allocation` restarts it.
@@ -67,11 +67,11 @@ class Offers:
         if self._cycle_scheduled:
             self._schedule_cycle(self._interval)
 
-    def soon(self) -> None:
+    def request_allocation(self) -> None:
         """Schedule an immediate allocation.  Requests at the same instant are merged."""
         if not self._allocation_requested:
             self._allocation_requested = True
-            self._daemon.after(0.0, self._run_requested_allocation)
+            self._daemon.dispatch_after(0.0, self._run_requested_allocation)
 
     def _run_requested_allocation(self) -> None:
         """Allocate, and restart the periodic cycle on its old schedule if it had stopped."""
@@ -105,7 +105,7 @@ class Offers:
             if len(demands) > 1:
                 demands.sort(key=self._drf_sort_key)
             for framework, role in demands:
-                for_role = free.open_to(role)
+                for_role = free.allocatable_to(role)
                 if allocatable(for_role) and not self._is_filtered(
                     framework, role, agent, for_role
                 ):
@@ -122,8 +122,8 @@ class Offers:
         """Order frameworks as Mesos' sorter does: by dominant share, then by number of offers."""
         framework, _ = demand
         cluster_total = resources.total(agent.total for agent in self._records.agents.values())
-        allocated = self._records.held(framework)
-        return share(allocated, cluster_total), framework.offered, framework.id
+        allocated = self._records.allocated(framework)
+        return dominant_share(allocated, cluster_total), framework.offer_count, framework.id
 
     def _is_filtered(
         self, framework: Framework, role: str, agent: AgentRecord, free: Resources
@@ -131,7 +131,7 @@ class Offers:
         """Return whether the agent's region or an offer filter rules out offering `free`."""
         agent_region = region(agent.info)
         remote = bool(agent_region and self._region) and agent_region != self._region
-        if remote and not framework.capable("REGION_AWARE"):
+        if remote and not framework.has_capability("REGION_AWARE"):
             return True
         filters = framework.filters.get((agent.id, role), ())
         return any(offer_filter.resources.contains(free) for offer_filter in filters)
@@ -147,14 +147,14 @@ class Offers:
     ) -> Offer:
         offer = Offer(self._records.new_id("O"), framework.id, agent.id, role, free)
         self._records.offers[offer.id] = offer
-        agent.free = None
-        framework.offered += 1
+        agent.cached_available = None
+        framework.offer_count += 1
         return offer
 
     def render(self, framework: Framework, offer: Offer) -> Json:
         """Return the offer as JSON.  Only MULTI_ROLE frameworks get the allocation role."""
         agent = self._records.agents[offer.agent_id]
-        multi_role = framework.capable("MULTI_ROLE")
+        multi_role = framework.has_capability("MULTI_ROLE")
         host, port = agent.hostname, agent.info["port"]
         ip = agent.pid.partition("@")[2].rpartition(":")[0]
         address = {"hostname": host, "ip": ip, "port": port}
@@ -176,26 +176,28 @@ class Offers:
             rendered["allocation_info"] = {"role": offer.role}
         return rendered
 
-    def take_back(self, offer: Offer, *, rescind: bool) -> None:
+    def remove_offer(self, offer: Offer, *, rescind: bool) -> None:
         """Remove an outstanding offer.  If `rescind` is set, send RESCIND to its framework."""
         if self._records.offers.pop(offer.id, None) is None:
             return
         agent = self._records.agents.get(offer.agent_id)
         if agent is not None:
-            agent.free = None
+            agent.cached_available = None
         framework = self._records.frameworks.get(offer.framework_id)
         if rescind and framework is not None:
             framework.send("RESCIND", {"offer_id": {"value": offer.id}})
 
-    def decline(self, framework: Framework, decline: Like) -> None:
+    def decline(self, framework: Framework, decline: JsonView) -> None:
         """Handle DECLINE.  Unknown offer IDs are ignored."""
         for offer_id in decline.get("offer_ids", ()):
             offer = self._records.offers.get(offer_id["value"])
             if offer is not None and offer.framework_id == framework.id:
-                self.take_back(offer, rescind=False)
-                self.refuse(framework, offer, offer.resources, decline.get("filters", {}))
+                self.remove_offer(offer, rescind=False)
+                self.add_filter(framework, offer, offer.resources, decline.get("filters", {}))
 
-    def refuse(self, framework: Framework, offer: Offer, unused: Resources, filters: Like) -> None:
+    def add_filter(
+        self, framework: Framework, offer: Offer, unused: Resources, filters: JsonView
+    ) -> None:
         """Stop offering the `unused` resources to the framework for `refuse_seconds`."""
         seconds = filters.get("refuse_seconds", DEFAULT_REFUSE_SECONDS)
         if seconds < 0:
@@ -206,16 +208,16 @@ class Offers:
             offer_filter = Filter(unused, self._daemon.clock.now + lifetime)
             framework.filters.setdefault((offer.agent_id, offer.role), []).append(offer_filter)
 
-    def revive(self, framework: Framework, revive: Like) -> None:
+    def revive(self, framework: Framework, revive: JsonView) -> None:
         """Handle REVIVE: resume offers and clear filters in the named roles, or in all roles."""
         roles = set(revive.get("roles", ())) or set(framework.roles)
         framework.suppressed -= roles
         framework.filters = {
             key: filters for key, filters in framework.filters.items() if key[1] not in roles
         }
-        self.soon()
+        self.request_allocation()
 
-    def suppress(self, framework: Framework, suppress: Like) -> None:
+    def suppress(self, framework: Framework, suppress: JsonView) -> None:
         """Handle SUPPRESS: stop offers in the named roles, or in all roles."""
         framework.suppressed |= set(suppress.get("roles", ())) or set(framework.roles)
 
@@ -228,7 +230,7 @@ def unavailability(window: Unavailability) -> Json:
     return {"start": start, "duration": {"nanoseconds": int((window.end - window.start) * 1e9)}}
 
 
-def region(info: Like) -> str:
+def region(info: JsonView) -> str:
     """Return the region in an AgentInfo or MasterInfo, or "" if it has none."""
     region_info = info.get("domain", {}).get("fault_domain", {}).get("region", {})
     return str(region_info.get("name", ""))

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from etcdmesos.local_mesos.model import resources, tasks, validation
-from etcdmesos.local_mesos.model.books import AgentRecord, Books, Framework
 from etcdmesos.local_mesos.model.messages import ApplyOperation, RunTask
-from etcdmesos.local_mesos.model.offers import Offers
-from etcdmesos.local_mesos.model.process import Clock, Json, Like
-from etcdmesos.local_mesos.model.resources import EVERYBODY, Resources
+from etcdmesos.local_mesos.model.offers import Allocator
+from etcdmesos.local_mesos.model.process import Clock, Json, JsonView
+from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords
+from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources
 from etcdmesos.local_mesos.model.tasks import Task
 
-FIELDS = {
+RESOURCE_FIELD_BY_OPERATION = {
     "RESERVE": "resources",
     "UNRESERVE": "resources",
     "CREATE": "volumes",
@@ -34,15 +34,17 @@ class Conversion:
     before: Resources
     after: Resources
 
-    def of(self, amount: Resources) -> Resources:
+    def apply_to(self, amount: Resources) -> Resources:
         """Return `amount` with `before` replaced by `after`."""
         return amount - self.before + self.after
 
 
-def conversion(operation: Like, role: str) -> Conversion:
+def conversion_for(operation: JsonView, role: str) -> Conversion:
     """Return the effect of an operation by a framework in `role`.  Raises ValueError if invalid."""
     kind = operation["type"]
-    items: Sequence[Like] = operation.get(kind.lower(), {}).get(FIELDS[kind], ())
+    items: Sequence[JsonView] = operation.get(kind.lower(), {}).get(
+        RESOURCE_FIELD_BY_OPERATION[kind], ()
+    )
     if not items:
         raise ValueError("No resources specified")
     for item in items:
@@ -56,7 +58,7 @@ def conversion(operation: Like, role: str) -> Conversion:
     return Conversion(stripped, listed) if creates else Conversion(listed, stripped)
 
 
-def check(change: Conversion, offered: Resources, agent_total: Resources) -> None:
+def check_conversion(change: Conversion, offered: Resources, agent_total: Resources) -> None:
     """Raise ValueError if the conversion exceeds the offer or reuses a persistence ID."""
     if not offered.contains(change.before):
         raise ValueError("Invalid operation: the resources are not contained in what was offered")
@@ -64,13 +66,13 @@ def check(change: Conversion, offered: Resources, agent_total: Resources) -> Non
         raise ValueError("Persistence ID is already used")
 
 
-def _check_resource(item: Like, role: str, *, of_volumes: bool) -> None:
+def _check_resource(item: JsonView, role: str, *, of_volumes: bool) -> None:
     """Raise ValueError unless the resource is dynamically reserved for `role`.
 
     It must also be a persistent volume if `of_volumes` is set, and must not be one otherwise.
     """
     tags = resources.tags_of(item)
-    if role == EVERYBODY or tags.get("role") != role:
+    if role == UNRESERVED_ROLE or tags.get("role") != role:
         raise ValueError(f"A reserve operation was attempted with a resource not of role '{role}'")
     if "reservation" not in tags:
         raise ValueError("Resource is not dynamically reserved")
@@ -82,31 +84,37 @@ def _check_resource(item: Like, role: str, *, of_volumes: bool) -> None:
         )
 
 
-def _unreserved(item: Like) -> Json:
+def _unreserved(item: JsonView) -> Json:
     reservation = ("role", "reservation", "reservations")
     return {name: value for name, value in item.items() if name not in reservation}
 
 
-def _without_volume(item: Like) -> Json:
+def _without_volume(item: JsonView) -> Json:
     disk = {name: value for name, value in item["disk"].items() if name == "source"}
     rest = {name: value for name, value in item.items() if name != "disk"}
     return {**rest, "disk": disk} if disk else rest
 
 
-Announce = Callable[[str, Json], None]
+PublishOperatorEvent = Callable[[str, Json], None]
 
 
-class Accepting:
+class AcceptHandler:
     """Handles the ACCEPT calls of one master."""
 
-    def __init__(self, clock: Clock, records: Books, allocator: Offers, publish: Announce) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        records: MasterRecords,
+        allocator: Allocator,
+        publish: PublishOperatorEvent,
+    ) -> None:
         """Create the handler.  `publish` sends an event to the operator API's subscribers."""
         self._clock = clock
         self._records = records
         self._allocator = allocator
         self._publish = publish
 
-    def accept(self, framework: Framework, accept: Like) -> None:
+    def accept(self, framework: Framework, accept: JsonView) -> None:
         """Apply the call's operations to its offers, then release and filter unused resources."""
         offer_ids = [offer_id["value"] for offer_id in accept.get("offer_ids", ())]
         operations = accept.get("operations", ())
@@ -118,7 +126,7 @@ class Accepting:
         )
         accepted = [offer for offer in outstanding.values() if offer.id in offer_ids]
         for offer in accepted:
-            self._allocator.take_back(offer, rescind=False)
+            self._allocator.remove_offer(offer, rescind=False)
         if error is not None or not accepted:
             text = f"Task launched with invalid offers: {error or 'No offers specified'}"
             self._reject_tasks(
@@ -134,7 +142,7 @@ class Accepting:
         agent = self._records.agents[first_offer.agent_id]
         for operation in operations:
             kind = operation.get("type")
-            if kind in FIELDS:
+            if kind in RESOURCE_FIELD_BY_OPERATION:
                 remaining = self._apply_and_report(
                     framework, agent, operation, remaining, first_offer.role
                 )
@@ -147,7 +155,7 @@ class Accepting:
                     framework, group, "TASK_ERROR", text, "REASON_TASK_GROUP_INVALID"
                 )
         # All offers come from one agent, so one filter covers their unused resources.
-        self._allocator.refuse(framework, first_offer, remaining, accept.get("filters", {}))
+        self._allocator.add_filter(framework, first_offer, remaining, accept.get("filters", {}))
 
     # Operations on resources
 
@@ -155,7 +163,7 @@ class Accepting:
         self,
         framework: Framework,
         agent: AgentRecord,
-        operation: Like,
+        operation: JsonView,
         remaining: Resources,
         role: str,
     ) -> Resources:
@@ -165,7 +173,7 @@ class Accepting:
         """
         status = {"operation_id": operation.get("id"), "agent_id": {"value": agent.id}}
         try:
-            remaining = self.convert(agent, operation, remaining, role)
+            remaining = self.apply_operation(agent, operation, remaining, role)
         except ValueError as error:
             status |= {"state": "OPERATION_ERROR", "message": str(error)}
         else:
@@ -174,19 +182,19 @@ class Accepting:
             framework.send("UPDATE_OPERATION_STATUS", {"status": status})
         return remaining
 
-    def convert(
-        self, agent: AgentRecord, operation: Like, remaining: Resources, role: str
+    def apply_operation(
+        self, agent: AgentRecord, operation: JsonView, remaining: Resources, role: str
     ) -> Resources:
         """Apply an operation to the agent, and return the converted `remaining` resources.
 
         Raises ValueError if the operation is invalid.
         """
-        change = conversion(operation, role)
-        check(change, remaining, agent.total)
-        agent.total = change.of(agent.total)
-        agent.free = None
+        change = conversion_for(operation, role)
+        check_conversion(change, remaining, agent.total)
+        agent.total = change.apply_to(agent.total)
+        agent.cached_available = None
         agent.stream.send(ApplyOperation(change.before, change.after))
-        return change.of(remaining)
+        return change.apply_to(remaining)
 
     # Tasks
 
@@ -194,13 +202,13 @@ class Accepting:
         self,
         framework: Framework,
         agent: AgentRecord,
-        operation: Like,
+        operation: JsonView,
         remaining: Resources,
         role: str,
     ) -> Resources:
         """Launch the tasks of a LAUNCH operation, and return the offered resources that remain."""
         infos = operation.get("launch", {}).get("task_infos", [])
-        error = resources.error(infos)
+        error = resources.validation_error(infos)
         if error is not None:
             self._reject_tasks(framework, infos, "TASK_ERROR", error, "REASON_TASK_INVALID")
             return remaining
@@ -209,12 +217,12 @@ class Accepting:
         return remaining
 
     def _reject_tasks(
-        self, framework: Framework, infos: Iterable[Like], state: str, text: str, reason: str
+        self, framework: Framework, infos: Iterable[JsonView], state: str, text: str, reason: str
     ) -> None:
         for info in infos:
             status = tasks.status(
                 info["task_id"]["value"],
-                tasks.legible(state, framework.info),
+                tasks.state_for_framework(state, framework.info),
                 message=text,
                 reason=reason,
                 agent_id=info["agent_id"]["value"],
@@ -239,9 +247,9 @@ class Accepting:
             info,
             framework_id=framework.id,
             agent_id=agent.id,
-            known=self._records.find_task(framework.id, info["task_id"]["value"]) is not None,
+            id_in_use=self._records.find_task(framework.id, info["task_id"]["value"]) is not None,
             existing_executor=existing,
-            left=remaining,
+            available=remaining,
             role=role,
         )
         if error is not None:
@@ -257,10 +265,10 @@ class Accepting:
             return remaining
         task = Task(framework.id, info, role)
         agent.tasks[framework.id, task.id] = task
-        agent.free = None
+        agent.cached_available = None
         if executor_info:
             agent.executors.setdefault((framework.id, executor_id), (executor_info, role))
-        self._publish("TASK_ADDED", {"task": task.for_operator()})
+        self._publish("TASK_ADDED", {"task": task.to_operator_json()})
         agent.stream.send(
             RunTask(framework.info, info, executor_info or _command_executor_info(task), role)
         )
@@ -272,7 +280,7 @@ class Accepting:
         return remaining - consumed
 
 
-def _tasks_to_launch(operations: Iterable[Like]) -> list[Json]:
+def _tasks_to_launch(operations: Iterable[JsonView]) -> list[Json]:
     """Return the TaskInfos of all LAUNCH operations."""
     return [
         info

@@ -11,7 +11,7 @@ from typing import Any, Protocol, TypeAlias
 from attrs import frozen
 
 Json: TypeAlias = dict[str, Any]
-Like: TypeAlias = Mapping[str, Any]
+JsonView: TypeAlias = Mapping[str, Any]
 """A read-only JSON object."""
 
 
@@ -57,7 +57,7 @@ class Daemon:
         self.paused = False
         self._inbox: list[tuple[Callable[..., object], Any]] = []
 
-    def do(self, function: Callable[..., object], *arguments: Any) -> None:
+    def dispatch(self, function: Callable[..., object], *arguments: Any) -> None:
         """Call `function` now, or on resume if paused.  Do nothing if the process terminated."""
         if not self.running:
             return
@@ -66,9 +66,11 @@ class Daemon:
         else:
             function(*arguments)
 
-    def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
+    def dispatch_after(
+        self, delay: float, function: Callable[..., object], *arguments: Any
+    ) -> Timer:
         """Dispatch a call to `function` in `delay` seconds."""
-        return self.clock.call_after(delay, self.do, function, *arguments)
+        return self.clock.call_after(delay, self.dispatch, function, *arguments)
 
     def pause(self) -> None:
         """Act on SIGSTOP: keep the sockets open, and defer all calls."""
@@ -81,9 +83,9 @@ class Daemon:
         self.paused = False
         inbox, self._inbox = self._inbox, []
         for function, arguments in inbox:
-            self.do(function, *arguments)
+            self.dispatch(function, *arguments)
 
-    def end(self) -> None:
+    def terminate(self) -> None:
         """Terminate the process, and drop its deferred calls."""
         self.running = self.paused = False
         self._inbox.clear()

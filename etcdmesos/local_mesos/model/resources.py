@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from etcdmesos.local_mesos.model.process import Json, Like
+from etcdmesos.local_mesos.model.process import Json, JsonView
 
 Range = tuple[int, int]
 
@@ -23,11 +23,11 @@ Range = tuple[int, int]
 _NAME_ORDER = ("ports", "cpus", "mem", "disk")
 _NON_TAG_FIELDS = frozenset({"name", "type", "scalar", "ranges", "set", "allocation_info"})
 
-EVERYBODY = "*"
+UNRESERVED_ROLE = "*"
 """The role for which nothing can be reserved."""
 
 
-class Tagged(str):
+class TaggedKind(str):
     """A resource's name, with the tags (role, reservation, disk) that set it apart from others.
 
     The tags have the format that frameworks without RESERVATION_REFINEMENT use.
@@ -35,10 +35,10 @@ class Tagged(str):
 
     __slots__ = ("name", "tags")
     name: str
-    tags: Like
+    tags: JsonView
 
     @classmethod
-    def of(cls, name: str, tags: Like) -> Tagged:
+    def of(cls, name: str, tags: JsonView) -> TaggedKind:
         """Build a kind that compares as in Mesos, which ignores where a volume is mounted."""
         compared_tags = dict(tags)
         if disk := compared_tags.get("disk"):
@@ -52,17 +52,21 @@ class Tagged(str):
 
 def name_of(kind: str) -> str:
     """Return the resource name of a kind, such as `cpus`."""
-    return kind.name if isinstance(kind, Tagged) else kind
+    return kind.name if isinstance(kind, TaggedKind) else kind
 
 
 def role_of(kind: str) -> str:
     """Return the role that a kind of resource is reserved for, or "*"."""
-    return str(kind.tags.get("role", EVERYBODY)) if isinstance(kind, Tagged) else EVERYBODY
+    return (
+        str(kind.tags.get("role", UNRESERVED_ROLE))
+        if isinstance(kind, TaggedKind)
+        else UNRESERVED_ROLE
+    )
 
 
 def volume_of(kind: str) -> str:
     """Return the persistence ID of a kind of resource, or "" if it is not a volume."""
-    if not isinstance(kind, Tagged):
+    if not isinstance(kind, TaggedKind):
         return ""
     return str(kind.tags.get("disk", {}).get("persistence", {}).get("id", ""))
 
@@ -147,33 +151,34 @@ class Resources:
         def sort_key(kind: str) -> tuple[bool, int, str]:
             name = name_of(kind)
             return (
-                isinstance(kind, Tagged),
+                isinstance(kind, TaggedKind),
                 _NAME_ORDER.index(name) if name in _NAME_ORDER else 9,
                 kind,
             )
 
         return sorted([*self.scalars, *self.ranges], key=sort_key)
 
-    def open_to(self, role: str) -> Resources:
+    def allocatable_to(self, role: str) -> Resources:
         """Return the resources that are unreserved or reserved for `role`."""
-        return self._with_roles(role, EVERYBODY)
+        return self._with_roles(role, UNRESERVED_ROLE)
 
     @property
     def reserved(self) -> dict[str, Resources]:
         """Return the reserved resources, by role."""
         kinds = (*self.scalars, *self.ranges)
         return {
-            role: self._with_roles(role) for role in sorted({*map(role_of, kinds)} - {EVERYBODY})
+            role: self._with_roles(role)
+            for role in sorted({*map(role_of, kinds)} - {UNRESERVED_ROLE})
         }
 
     @property
     def unreserved(self) -> Resources:
         """Return the resources that are not reserved for any role."""
-        return self._with_roles(EVERYBODY)
+        return self._with_roles(UNRESERVED_ROLE)
 
     def _with_roles(self, *roles: str) -> Resources:
-        if not any(isinstance(kind, Tagged) for kind in (*self.scalars, *self.ranges)):
-            return self if EVERYBODY in roles else NONE
+        if not any(isinstance(kind, TaggedKind) for kind in (*self.scalars, *self.ranges)):
+            return self if UNRESERVED_ROLE in roles else NONE
         return Resources(
             {kind: amount for kind, amount in self.scalars.items() if role_of(kind) in roles},
             {kind: ranges for kind, ranges in self.ranges.items() if role_of(kind) in roles},
@@ -198,7 +203,7 @@ def total(parts: Iterable[Resources]) -> Resources:
 # From JSON and to it.
 
 
-def parse(resources: Iterable[Like]) -> Resources:
+def parse(resources: Iterable[JsonView]) -> Resources:
     """Parse a JSON list of `Resource`.
 
     Raises ValueError for types other than scalar and ranges.
@@ -218,7 +223,7 @@ def parse(resources: Iterable[Like]) -> Resources:
     return Resources(scalars, ranges)
 
 
-def tags_of(resource: Like) -> Json:
+def tags_of(resource: JsonView) -> Json:
     """Return the fields that set a JSON resource apart from others of the same name.
 
     `reservations` is converted to the older `role` and `reservation` fields.
@@ -226,21 +231,21 @@ def tags_of(resource: Like) -> Json:
     tags = {key: value for key, value in resource.items() if key not in _NON_TAG_FIELDS}
     for reservation in tags.pop("reservations", ()):
         rest = {k: v for k, v in reservation.items() if k not in ("type", "role")}
-        tags["role"] = reservation.get("role", EVERYBODY)
+        tags["role"] = reservation.get("role", UNRESERVED_ROLE)
         if reservation.get("type") != "STATIC":
             tags["reservation"] = rest
-    if tags.get("role") == EVERYBODY:
+    if tags.get("role") == UNRESERVED_ROLE:
         del tags["role"]
     return tags
 
 
-def _kind(resource: Like) -> str:
+def _kind(resource: JsonView) -> str:
     name = str(resource.get("name", ""))
     tags = tags_of(resource)
-    return Tagged.of(name, tags) if tags else name
+    return TaggedKind.of(name, tags) if tags else name
 
 
-def _parse_ranges(item: Like) -> list[Range]:
+def _parse_ranges(item: JsonView) -> list[Range]:
     ranges = item.get("ranges", {}).get("range", [])
     return [(int(bounds["begin"]), int(bounds["end"])) for bounds in ranges]
 
@@ -262,8 +267,8 @@ def render(resources: Resources, *, role: str | None = None, allocated: bool = F
             item["type"] = "SCALAR"
             item["scalar"] = {"value": resources.scalars[kind] / 1000}
         if role is not None:
-            item["role"] = EVERYBODY
-        if isinstance(kind, Tagged):
+            item["role"] = UNRESERVED_ROLE
+        if isinstance(kind, TaggedKind):
             item.update(kind.tags)
         if role is not None and allocated:
             item["allocation_info"] = {"role": role}
@@ -271,7 +276,7 @@ def render(resources: Resources, *, role: str | None = None, allocated: bool = F
     return rendered
 
 
-def number(value: float) -> str:
+def format_scalar(value: float) -> str:
     """Format a scalar as Mesos does, without trailing zeros."""
     return f"{value:.3f}".rstrip("0").rstrip(".")
 
@@ -282,8 +287,8 @@ def duration(seconds: float) -> str:
         if seconds >= size and seconds % size == 0:
             return f"{int(seconds // size)}{unit}"
     if 0 < seconds < 1:
-        return f"{number(seconds * 1000)}ms"
-    return f"{number(seconds)}secs"
+        return f"{format_scalar(seconds * 1000)}ms"
+    return f"{format_scalar(seconds)}secs"
 
 
 def _range_text(ranges: tuple[Range, ...], separator: str) -> str:
@@ -297,9 +302,11 @@ def describe(resources: Resources, role: str) -> str:
         if kind in resources.ranges:
             value = _range_text(resources.ranges[kind], ", ")
         else:
-            value = number(resources.scalars[kind] / 1000)
+            value = format_scalar(resources.scalars[kind] / 1000)
         owner_role = role_of(kind)
-        reserved = "" if owner_role == EVERYBODY else f"(reservations: [(DYNAMIC,{owner_role})])"
+        reserved = (
+            "" if owner_role == UNRESERVED_ROLE else f"(reservations: [(DYNAMIC,{owner_role})])"
+        )
         volume = f"[{volume_of(kind)}]" if volume_of(kind) else ""
         parts.append(f"{name_of(kind)}(allocated: {role}){reserved}{volume}:{value}")
     return "; ".join(parts)
@@ -319,7 +326,7 @@ def summary(resources: Resources) -> Json:
     return result
 
 
-def allocated_to(resources: Iterable[Like], role: str) -> list[Json]:
+def allocated_to(resources: Iterable[JsonView], role: str) -> list[Json]:
     """Return the JSON resources, with `role` as the allocation role wherever none is set."""
     allocated = {"role": role}
     return [
@@ -330,7 +337,7 @@ def allocated_to(resources: Iterable[Like], role: str) -> list[Json]:
 # Validation
 
 
-def error(tasks: Iterable[Like]) -> str | None:
+def validation_error(tasks: Iterable[JsonView]) -> str | None:
     """Return the error for the first invalid resource of these tasks or their executors, if any."""
     for task in tasks:
         for item in (*task.get("resources", []), *task.get("executor", {}).get("resources", [])):
@@ -339,7 +346,7 @@ def error(tasks: Iterable[Like]) -> str | None:
     return None
 
 
-def _resource_error(item: Like) -> str | None:
+def _resource_error(item: JsonView) -> str | None:
     kind = item["type"]
     value_fields = {name for name in ("scalar", "ranges", "set") if name in item}
     if not item["name"]:
@@ -360,11 +367,11 @@ def _resource_error(item: Like) -> str | None:
     return None
 
 
-def _format_resource(item: Like) -> str:
+def _format_resource(item: JsonView) -> str:
     role = item.get("allocation_info", {}).get("role")
     name = item["name"] if role is None else f"{item['name']}(allocated: {role})"
     if item["type"] == "SCALAR":
-        return f"{name}:{number(float(item.get('scalar', {}).get('value', 0)))}"
+        return f"{name}:{format_scalar(float(item.get('scalar', {}).get('value', 0)))}"
     if item["type"] == "SET":
         return f"{name}:{{{', '.join(item.get('set', {}).get('item', []))}}}"
     return f"{name}:{_range_text(tuple(_parse_ranges(item)), ', ')}"

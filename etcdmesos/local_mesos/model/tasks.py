@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.process import Json, Like, Stream
+from etcdmesos.local_mesos.model.process import Json, JsonView, Stream
 from etcdmesos.local_mesos.model.resources import Resources
 
 if TYPE_CHECKING:
@@ -37,19 +37,19 @@ Key = tuple[str, str]
 """A framework ID, and the ID of a task or an executor."""
 
 
-def terminal(state: str) -> bool:
+def is_terminal(state: str) -> bool:
     """Return whether a task in this state will never run again."""
     return state in TERMINAL_STATES
 
 
-def capable(framework_info: Like, capability: str) -> bool:
+def has_capability(framework_info: JsonView, capability: str) -> bool:
     """Return whether the framework subscribed with this capability."""
     return any(item.get("type") == capability for item in framework_info.get("capabilities", ()))
 
 
-def legible(state: str, framework_info: Like) -> str:
+def state_for_framework(state: str, framework_info: JsonView) -> str:
     """Return `state`, or TASK_LOST if it needs PARTITION_AWARE and the framework lacks that."""
-    if state in _PARTITION_AWARE_STATES and not capable(framework_info, "PARTITION_AWARE"):
+    if state in _PARTITION_AWARE_STATES and not has_capability(framework_info, "PARTITION_AWARE"):
         return "TASK_LOST"
     return state
 
@@ -91,7 +91,7 @@ class Task:
     """One task.  `info` is its TaskInfo, as the master passes it on."""
 
     framework_id: str
-    info: Like
+    info: JsonView
     role: str
     state: str = "TASK_STAGING"
     statuses: list[Json] = field(default_factory=list)
@@ -112,18 +112,18 @@ class Task:
         """Return whether the task will never run again."""
         return self.state in TERMINAL_STATES
 
-    def reported(self) -> Task:
+    def copy_for_master(self) -> Task:
         """Return a copy of the task for the agent to report when it registers."""
         return Task(self.framework_id, self.info, self.role, self.state, list(self.statuses))
 
-    def record(self, status: Like) -> None:
+    def record(self, status: JsonView) -> None:
         """Store a status without its data.  It replaces the last one if the state is the same."""
         kept = {name: value for name, value in status.items() if name != "data"}
         if self.statuses and self.statuses[-1]["state"] == kept["state"]:
             self.statuses.pop()
         self.statuses.append(kept)
 
-    def last_said(self) -> Json:
+    def reconciliation_fields(self) -> Json:
         """Return the latest health and container status, which reconciliation reports."""
         fields: Json = {}
         if self.statuses:
@@ -133,7 +133,7 @@ class Task:
                 return {**fields, "container_status": task_status["container_status"]}
         return fields
 
-    def for_state(self) -> Json:
+    def to_state_json(self) -> Json:
         """Return the task in the format of /state and /tasks."""
         result: Json = {
             "id": self.id,
@@ -152,7 +152,7 @@ class Task:
             result["discovery"] = self.info["discovery"]
         return result
 
-    def for_operator(self) -> Json:
+    def to_operator_json(self) -> Json:
         """Return the task in the format of the v1 operator API."""
         result: Json = {
             "name": self.info.get("name", ""),
@@ -173,7 +173,7 @@ class Task:
         return result | {name: self.info[name] for name in copied if name in self.info}
 
 
-def _status_for_state(status: Like) -> Json:
+def _status_for_state(status: JsonView) -> Json:
     result: Json = {"state": status["state"], "timestamp": status.get("timestamp", 0.0)}
     if "labels" in status:
         result["labels"] = status["labels"].get("labels", [])
@@ -190,7 +190,7 @@ Phase = Literal["registering", "running", "terminating", "terminated"]
 
 
 @dataclass
-class Ending:
+class Termination:
     """The status that the agent reports for a task that it ends, or whose executor exits."""
 
     state: str = "TASK_FAILED"
@@ -206,7 +206,7 @@ class Executor:
     info: Json
     """The ExecutorInfo."""
     role: str
-    first: Task
+    first_task: Task
     """The task that caused the executor's launch."""
     container_id: str = ""
     sandbox: str = ""
@@ -218,10 +218,10 @@ class Executor:
     queued: dict[str, Task] = field(default_factory=dict)
     launched: dict[str, Task] = field(default_factory=dict)
     completed: list[Task] = field(default_factory=list)
-    seen: dict[str, None] = field(default_factory=dict)
+    seen_update_uuids: dict[str, None] = field(default_factory=dict)
     """The uuids of the status updates that the agent has accepted."""
-    ending: Ending = field(default_factory=Ending)
-    silent: bool = False
+    termination: Termination = field(default_factory=Termination)
+    updates_suppressed: bool = False
     """Whether the agent no longer reports its tasks, for example after a framework's removal."""
 
     @property
@@ -238,9 +238,9 @@ class Executor:
         return self.framework_id, self.executor_id
 
     @property
-    def command(self) -> bool:
+    def is_command_executor(self) -> bool:
         """Return whether Mesos provided this executor for a command task."""
-        return not self.first.executor_id
+        return not self.first_task.executor_id
 
     @property
     def alive(self) -> bool:
@@ -272,10 +272,10 @@ class AgentDisk:
     total: Resources
     """All of the agent's resources, including the reserved ones."""
     agent_id: str = ""
-    lives: int = 0
+    run_count: int = 0
     executors: dict[Key, Executor] = field(default_factory=dict)
     updates: dict[Key, UpdateStream] = field(default_factory=dict)
-    ended: list[Executor] = field(default_factory=list)
+    completed_executors: list[Executor] = field(default_factory=list)
     """The terminated executors whose sandboxes have not been garbage collected yet."""
     address: str = ""
     """The machine's address, if that is not its hostname."""

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from typing import Any
 
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.process import Json, Like
+from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.local_mesos.model.resources import Resources
-from etcdmesos.local_mesos.model.tasks import capable
+from etcdmesos.local_mesos.model.tasks import has_capability
 from etcdmesos.mesos.roles import role_error
 from etcdmesos.mesos.tasks import id_error
 
@@ -22,7 +22,7 @@ _SECONDS_MAX = 2**63 / 1e9
 
 def framework_error(info: Json, suppressed: Iterable[str]) -> str | None:
     """Return why a framework cannot subscribe with this FrameworkInfo, or None."""
-    multi_role = capable(info, "MULTI_ROLE")
+    multi_role = has_capability(info, "MULTI_ROLE")
     if multi_role and "role" in info:
         return "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable"
     if not multi_role and info.get("roles"):
@@ -52,16 +52,16 @@ def task_error(
     *,
     framework_id: str,
     agent_id: str,
-    known: bool,
-    existing_executor: Like | None,
-    left: Resources,
+    id_in_use: bool,
+    existing_executor: JsonView | None,
+    available: Resources,
     role: str,
 ) -> str | None:
     """Return why the normalized `task` cannot be launched on the `available` resources, or None."""
     task_id = task["task_id"]["value"]
     if invalid_id := id_error(task_id):
         return invalid_id
-    if known:
+    if id_in_use:
         return f"Task has duplicate ID: {task_id}"
     task_agent_id = task["agent_id"]["value"]
     if task_agent_id != agent_id:
@@ -77,11 +77,11 @@ def task_error(
         error = executor_error(task["executor"], framework_id, existing_executor)
         if error:
             return error
-    return _resources_error(task, existing_executor, left, role)
+    return _resources_error(task, existing_executor, available, role)
 
 
 def _resources_error(
-    task: Json, existing_executor: Like | None, available: Resources, role: str
+    task: Json, existing_executor: JsonView | None, available: Resources, role: str
 ) -> str | None:
     if not task.get("resources"):
         return "Task uses no resources"
@@ -112,7 +112,7 @@ def _resources_error(
     return None
 
 
-def executor_error(info: Json, framework_id: str, existing: Like | None) -> str | None:
+def executor_error(info: Json, framework_id: str, existing: JsonView | None) -> str | None:
     """Return why the ExecutorInfo is invalid or conflicts with the `existing` one, or None."""
     if invalid_id := id_error(info["executor_id"]["value"]):
         return invalid_id
@@ -141,7 +141,7 @@ def executor_error(info: Json, framework_id: str, existing: Like | None) -> str 
     return None
 
 
-def _compared_fields(info: Like) -> Json:
+def _compared_fields(info: JsonView) -> Json:
     """Return the ExecutorInfo fields that must match between executors with the same ID."""
     return {name: value for name, value in info.items() if name != "shutdown_grace_period"}
 
@@ -194,7 +194,7 @@ def offers_error(offer_ids: list[str], offers: dict[str, str]) -> str | None:
     return None
 
 
-def protobuf_text(value: Like, indent: str = "") -> str:
+def protobuf_text(value: JsonView, indent: str = "") -> str:
     """Return a message in protobuf's text format, which Mesos uses in error messages."""
     names = sorted(value, key=lambda name: _FIELD_ORDER.index(name) if name in _FIELD_ORDER else 9)
     lines = []
@@ -212,7 +212,7 @@ def _scalar_text(name: str, item: Any) -> str:
     if isinstance(item, bool):
         return "true" if item else "false"
     if isinstance(item, (int, float)):
-        return resources.number(item)
+        return resources.format_scalar(item)
     if name in _ENUMS:
         return str(item)
     if name == "data":

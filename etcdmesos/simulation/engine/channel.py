@@ -16,7 +16,7 @@ from etcdmesos.simulation.engine.network import Message, Network
 
 __all__ = ["Channel", "Channels", "End"]
 
-GIVEN_UP_AFTER = 924.0
+RETRANSMIT_TIMEOUT_SECONDS = 924.0
 """Linux stops retransmitting after this time (tcp_retries2 = 15)."""
 
 
@@ -32,14 +32,14 @@ class Channels:
         """Connect two endpoints.  The caller must check that they can reach each other."""
         return Channel(self, client, server)
 
-    def hold_up(self, end: End) -> None:
+    def mark_blocked(self, end: End) -> None:
         """Remember that a cut link or a power loss keeps `end` from receiving its messages."""
         self._blocked_ends[id(end)] = end
 
     def _retry_blocked(self) -> None:
         blocked, self._blocked_ends = self._blocked_ends, {}
         for end in blocked.values():
-            end.pump()
+            end.deliver_due()
 
 
 class End:
@@ -91,9 +91,9 @@ class End:
         peer._last_due = due
         peer._queue.append((due, function, arguments))
         if peer._timer is None or not peer._timer.pending:
-            peer._timer = self._clock.call_at(due, peer.pump)
+            peer._timer = self._clock.call_at(due, peer.deliver_due)
 
-    def pump(self) -> None:
+    def deliver_due(self) -> None:
         """Deliver the incoming messages that are due, unless the link is blocked."""
         queue = self._queue
         now = self._clock.now
@@ -101,12 +101,12 @@ class End:
             due, function, arguments = queue[0]
             if due > now:
                 if self._timer is None or not self._timer.pending:
-                    self._timer = self._clock.call_at(due, self.pump)
+                    self._timer = self._clock.call_at(due, self.deliver_due)
                 return
             if not self._network.is_open(self.other.endpoint, self.endpoint):
                 if self._blocked_since is None:
                     self._blocked_since = now
-                self._channels.hold_up(self)
+                self._channels.mark_blocked(self)
                 return
             self._blocked_since = None
             queue.popleft()
@@ -115,10 +115,10 @@ class End:
         self._blocked_since = None
 
     @property
-    def given_up(self) -> bool:
+    def timed_out(self) -> bool:
         """Whether this end's outgoing messages have been blocked for longer than TCP retries."""
         since = self.other._blocked_since
-        return since is not None and self._clock.now - since > GIVEN_UP_AFTER
+        return since is not None and self._clock.now - since > RETRANSMIT_TIMEOUT_SECONDS
 
     def close(self) -> None:
         """Close this end and notify the peer.  This also happens when the process exits."""

@@ -157,7 +157,7 @@ class ProcessClock:
         """Pause the process, like SIGSTOP."""
         self._stopped = True
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume the process, like SIGCONT, and make the deferred calls."""
         self._stopped = False
         while self._deferred_calls and not self._stopped:

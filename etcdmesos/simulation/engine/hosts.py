@@ -21,9 +21,9 @@ from etcdmesos.statemachine.step import Command, Event, TimerFired
 
 __all__ = ["Disk", "Host", "Hosts", "OnDisk", "Process", "Supervised"]
 
-FSYNC = (0.0005, 0.003)
+FSYNC_SECONDS = (0.0005, 0.003)
 """The range from which the duration of an fsync on a healthy disk is drawn uniformly."""
-RECOVERS_WITHIN = 0.25
+DISK_POLL_SECONDS = 0.25
 """A delayed fsync ends at most this many seconds after its disk has recovered."""
 STARVED_PERIOD = 0.5
 STARVED_SLICE = 0.05
@@ -84,7 +84,7 @@ class Disk:
         self._content = {**hidden, **self._content}
         return list(hidden.values())
 
-    def everything(self) -> dict[str, OnDisk]:
+    def all_contents(self) -> dict[str, OnDisk]:
         """Return all contents by path, including hidden ones."""
         return {**self._hidden, **self._content}
 
@@ -100,7 +100,7 @@ class Disk:
         """Make `folder` a symbolic link to `target`."""
         self._links[folder] = target
 
-    def real(self, path: str) -> str:
+    def resolve(self, path: str) -> str:
         """Return `path` with its symbolic link resolved."""
         for folder, target in self._links.items():
             if path.startswith(f"{folder}/"):
@@ -109,29 +109,29 @@ class Disk:
 
     def read(self, path: str) -> OnDisk | None:
         """Return the content at `path`, or None if there is none."""
-        return self._content.get(self.real(path))
+        return self._content.get(self.resolve(path))
 
     def write(self, path: str, content: OnDisk) -> None:
         """Store `content` at `path`.  Raises ImpossibleWorld if other content is there."""
-        path = self.real(path)
+        path = self.resolve(path)
         if path in self._content and self._content[path] is not content:
             raise ImpossibleWorld(f"{path} exists")
         self._content[path] = content
 
     def rename(self, path: str, new_path: str) -> None:
         """Move the content at `path`.  A process that has it open keeps using it."""
-        self.write(new_path, self._content[self.real(path)])
-        del self._content[self.real(path)]
+        self.write(new_path, self._content[self.resolve(path)])
+        del self._content[self.resolve(path)]
 
     def copy(self, path: str, new_path: str) -> None:
         """Store an independent copy of the content of `path` at `new_path`."""
-        self.write(new_path, self._content[self.real(path)].copy())
+        self.write(new_path, self._content[self.resolve(path)].copy())
 
     def delete(self, path: str) -> None:
         """Delete the content at `path`, if there is any."""
-        content = self._content.pop(self.real(path), None)
+        content = self._content.pop(self.resolve(path), None)
         if content is not None and self.on_delete is not None:
-            self.on_delete(self.real(path), content)
+            self.on_delete(self.resolve(path), content)
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -140,7 +140,7 @@ class Disk:
 
     def fsync_seconds(self) -> float:
         """Draw the duration of an fsync that starts now."""
-        shortest, longest = FSYNC
+        shortest, longest = FSYNC_SECONDS
         seconds = (shortest + (longest - shortest) * self.random.random()) * self.slowness
         return max(0.0, self.stalled_until - self.clock.now) + seconds
 
@@ -157,7 +157,7 @@ class Disk:
             if self.clock.now >= due + self.delay:
                 done(*arguments)
             else:
-                self.clock.call_at(min(due + self.delay, self.clock.now + RECOVERS_WITHIN), check)
+                self.clock.call_at(min(due + self.delay, self.clock.now + DISK_POLL_SECONDS), check)
 
         self.clock.call_at(due, check)
 
@@ -213,7 +213,7 @@ class Hosts:
 
     def add(self, name: str) -> Host:
         """Add a machine that is powered on, and return it."""
-        self._network.add_party(name)
+        self._network.add_endpoint(name)
         host = Host(name, Disk(self._clock, self._random), self._network)
         self._hosts[name] = host
         return host
@@ -229,9 +229,9 @@ class Hosts:
 M = TypeVar("M")
 R = TypeVar("R")
 
-GO_ON_WITHIN = 0.02
+MAX_RESUME_DELAY_SECONDS = 0.02
 """After SIGCONT, the adapters' threads resume up to this much later than the controller."""
-STEPS_MAX = 400
+MAX_STEPS_PER_SECOND = 400
 """More steps than this in one virtual second count as an endless loop."""
 
 
@@ -261,17 +261,17 @@ class Supervised(Generic[M, R]):
         self._steps_before = 0
         self._steps_in_second = (0, 0)
 
-    def _make(self, clock: ProcessClock) -> CoreHost[M, R]:
+    def _create_process(self, clock: ProcessClock) -> CoreHost[M, R]:
         """Return a new process with its controller and its ports."""
         raise NotImplementedError
 
-    def _begun(self, core: CoreHost[M, R], clock: ProcessClock) -> None:
+    def _on_started(self, core: CoreHost[M, R], clock: ProcessClock) -> None:
         """Let a subclass act before a new process takes its first step."""
 
-    def _released(self, command: Command) -> None:
+    def _on_command_sent(self, command: Command) -> None:
         """Let a subclass observe a command that the process sends."""
 
-    def _saves(self) -> None:
+    def _on_save(self) -> None:
         """Let a subclass act just before the process saves its record."""
 
     @property
@@ -308,20 +308,20 @@ class Supervised(Generic[M, R]):
         self.process = self._world.next_process()
         self._crash_condition = self._saves_until_crash = None
         self._clock = ProcessClock(self._world.clock)
-        self._core = core = self._make(self._clock)
+        self._core = core = self._create_process(self._clock)
         core.before_command = self._before_command
         core.before_save = self._before_save
         core.on_exit = self._on_exit
         self.host.processes.append(self)
-        self._say(f"starts on {self.host.name}")
-        self._begun(core, self._clock)
+        self._trace(f"starts on {self.host.name}")
+        self._on_started(core, self._clock)
         core.start(TimerFired())
 
     def kill(self, downtime: float = QUICK_RESTART) -> None:
         """Kill the process.  The supervisor starts the next one after `downtime` seconds."""
         if self._core is not None and self.running:
             self._core.kill()
-            self._ended("killed", downtime)
+            self._on_process_ended("killed", downtime)
 
     def post(self, event: Event) -> None:
         """Deliver an event to the process, if it is running."""
@@ -339,7 +339,7 @@ class Supervised(Generic[M, R]):
         if self._core is not None and self._clock is not None and self.paused:
             random = self._world.random
             clock = self._world.clock
-            clock.call_after(random.uniform(0.0, GO_ON_WITHIN), self._clock.go_on)
+            clock.call_after(random.uniform(0.0, MAX_RESUME_DELAY_SECONDS), self._clock.resume)
             self._core.resume()
 
     def crash_before(self, condition: Callable[[Command], bool]) -> None:
@@ -356,11 +356,11 @@ class Supervised(Generic[M, R]):
 
     # Hooks that the process calls
 
-    def _count(self, now: float) -> None:
+    def _count_step(self, now: float) -> None:
         """Count one step.  Raises Runaway after too many steps within the same second."""
         second, steps = self._steps_in_second
         self._steps_in_second = (int(now), steps + 1 if second == int(now) else 1)
-        if steps > STEPS_MAX:
+        if steps > MAX_STEPS_PER_SECOND:
             raise Runaway(f"{self.name} {self.process} takes {steps} steps within one second")
 
     def _before_command(self, command: Command) -> bool:
@@ -368,14 +368,16 @@ class Supervised(Generic[M, R]):
         if self._crash_condition is not None and self._crash_condition(command):
             self._crash_condition = None
             # CoreHost kills itself when this returns False.  Then clean up as `kill` does.
-            self._world.clock.call_after(0.0, self._ended, "crashed between two commands")
+            self._world.clock.call_after(
+                0.0, self._on_process_ended, "crashed between two commands"
+            )
             return False
-        self._released(command)
+        self._on_command_sent(command)
         return True
 
     def _before_save(self) -> bool:
         """Count down to a planned crash.  Return False if it happens before this save."""
-        self._saves()
+        self._on_save()
         if self._saves_until_crash is None:
             return True
         self._saves_until_crash -= 1
@@ -383,7 +385,7 @@ class Supervised(Generic[M, R]):
             return True
         self._saves_until_crash = None
         if self._crash_delay is None:
-            self._world.clock.call_after(0.0, self._ended, "crashed before a save")
+            self._world.clock.call_after(0.0, self._on_process_ended, "crashed before a save")
             return False
         self._world.clock.call_after(self._crash_delay, self._kill_if_current, self.process)
         return True
@@ -394,15 +396,15 @@ class Supervised(Generic[M, R]):
 
     def _on_exit(self, status: int, reason: str) -> None:
         self.last_exit = f"exit {status}: {reason}" if reason else f"exit {status}"
-        self._ended(self.last_exit)
+        self._on_process_ended(self.last_exit)
 
-    def _ended(self, reason: str, downtime: float = QUICK_RESTART) -> None:
+    def _on_process_ended(self, reason: str, downtime: float = QUICK_RESTART) -> None:
         """Trace why the process ended, and schedule its restart after `downtime` seconds."""
         if self in self.host.processes:
             self.host.processes.remove(self)
-        self._say(reason)
+        self._trace(reason)
         if self.supervised:
             self._world.clock.call_after(downtime, self.start)
 
-    def _say(self, message: str) -> None:
+    def _trace(self, message: str) -> None:
         self._world.say(f"{self.name} {self.process}", message)

@@ -22,7 +22,7 @@ from etcdmesos.simulation.judging import ImpossibleWorld
 
 __all__ = ["CallFailure", "Exchange", "Fate", "Listener", "Message", "Network", "address_of"]
 
-LATENCY = (0.0002, 0.001)
+LATENCY_SECONDS = (0.0002, 0.001)
 """The range from which the one-way latency within a data centre is drawn uniformly."""
 
 
@@ -126,14 +126,14 @@ class Network:
 
     # Endpoints
 
-    def add_party(self, name: str) -> None:
+    def add_endpoint(self, name: str) -> None:
         """Add an endpoint that reaches all others.  Raises ImpossibleWorld if it exists."""
         if name in self._down:
             raise ImpossibleWorld(f"two endpoints called {name!r}")
         self._down[name] = False
 
     @property
-    def parties(self) -> tuple[str, ...]:
+    def endpoints(self) -> tuple[str, ...]:
         """The names of all endpoints, in the order in which they were added."""
         return tuple(self._down)
 
@@ -143,7 +143,7 @@ class Network:
         self._endpoint_by_address[address] = endpoint
         return address
 
-    def party_at(self, address: str) -> str:
+    def endpoint_at(self, address: str) -> str:
         """Return the endpoint that `address` leads to."""
         return self._endpoint_by_address.get(address, address)
 
@@ -218,7 +218,7 @@ class Network:
 
     def latency(self, source: str, target: str) -> float:
         """Draw the seconds that a message takes from `source` to `target`."""
-        shortest, longest = LATENCY
+        shortest, longest = LATENCY_SECONDS
         seconds = shortest + (longest - shortest) * self.random.random()
         return seconds + self._slow.get((source, target), 0.0) if self._slow else seconds
 
@@ -294,7 +294,7 @@ class Network:
         done: Callable[[Any], None],
     ) -> Exchange:
         """Send `request` to `address`.  `done` receives the response or a CallFailure, once."""
-        endpoint = self.party_at(address[0])
+        endpoint = self.endpoint_at(address[0])
         deadline = self.clock.now + timeout
         exchange = Exchange(self, source, endpoint, timeout, deadline, done)
         exchange._timer = self.clock.call_at(deadline, exchange._time_out)

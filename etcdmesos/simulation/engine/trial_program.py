@@ -59,11 +59,11 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.trial import Trial
 
 PORT = 1
-CALL_SECONDS = 5.0
+CALL_TIMEOUT_SECONDS = 5.0
 """The timeout of a command."""
 FAULTS_PER_CALL = 3
 """The limit for each state and class of command.  Without it, faults would swamp a polling job."""
-NEVER = 20 * 365 * 86_400.0
+NEVER_SECONDS = 20 * 365 * 86_400.0
 """A timer that is this many seconds away counts as no timer."""
 
 
@@ -92,7 +92,7 @@ class _Call:
     expires: float = math.inf
     """The time from which the command can no longer take effect."""
 
-    def lose_track(self, now: float) -> None:
+    def start_expiry(self, now: float) -> None:
         """Limit how late the command can take effect, now that its sender no longer waits."""
         self.expires = min(self.expires, now + self.command.longest_delay)
 
@@ -106,7 +106,7 @@ class Program(Supervised[Any, Any]):
     def __init__(self, world: Trial, host: Host, environment: Environment) -> None:
         super().__init__(world, host)
         self.environment = environment
-        self.slowest = 0.0
+        self.max_command_delay = 0.0
         """The longest delay in seconds before a command starts, until faults stop."""
         self.last_request_at = 0.0
         self.coverage = Coverage()
@@ -129,7 +129,7 @@ class Program(Supervised[Any, Any]):
         self._pending_commands: list[tuple[Command, str]] = []
         self._first_state = self._state = ""
         """The first state of the run, and the last one that was saved."""
-        self._has_sent = self.has_moved = False
+        self._has_sent = self.has_changed_state = False
         self._wake_at: float | None = None
 
     @property
@@ -138,7 +138,7 @@ class Program(Supervised[Any, Any]):
         if not self.running or self._wake_at is None:
             return None
         seconds = self._wake_at - self.now
-        return seconds if seconds < NEVER else None
+        return seconds if seconds < NEVER_SECONDS else None
 
     def commands_without_timer(self) -> list[Command]:
         """Return the commands that time alone makes due, if the controller has set no timer."""
@@ -147,7 +147,7 @@ class Program(Supervised[Any, Any]):
         step = partial(self._world.controller.without_invariants().step, self.model, TimerFired())
         try:
             due_now = {type(command) for command in step(self.now).commands}
-            due_later = step(self.now + NEVER).commands
+            due_later = step(self.now + NEVER_SECONDS).commands
         except Exception:
             return []  # these steps are not part of the run, so their errors prove nothing
         return [command for command in due_later if type(command) not in due_now]
@@ -173,13 +173,13 @@ class Program(Supervised[Any, Any]):
     def idle(self) -> bool:
         """Whether the controller stayed in its first state, and either sent no command or missed
         an event."""
-        return not self.has_moved and (not self._has_sent or self.lost_events > 0)
+        return not self.has_changed_state and (not self._has_sent or self.lost_events > 0)
 
     def post(self, event: Event) -> None:
         """Deliver an event if the process is running."""
         self._posted.append(event)
         if not self.running:
-            self._say(f"is down, and misses {event}")
+            self._trace(f"is down, and misses {event}")
         super().post(event)
 
     def send(self, event: Event, after: float = 0.0) -> None:
@@ -191,7 +191,7 @@ class Program(Supervised[Any, Any]):
         self._requests.append(event)
         super().post(event)
 
-    def record_is_current(self) -> None:
+    def mark_events_durable(self) -> None:
         """Note that the results of all processed events will survive a crash."""
         for event in self._unsaved:
             if event in self._requests:
@@ -228,10 +228,10 @@ class Program(Supervised[Any, Any]):
             raise self.broken_invariant
 
     def _note_broken_invariant(self, model: Any, event: Event, error: Exception) -> None:
-        self._say(f"breaks an invariant, and continues: {error!r}")
+        self._trace(f"breaks an invariant, and continues: {error!r}")
         self.broken_invariant = self.broken_invariant or _step_violation(model, event, error)
 
-    def _make(self, clock: ProcessClock) -> CoreHost[Any, Any]:
+    def _create_process(self, clock: ProcessClock) -> CoreHost[Any, Any]:
         world = self._world
         self._unsaved = []
         self._pending_commands = []
@@ -245,7 +245,7 @@ class Program(Supervised[Any, Any]):
     def _step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
         """Run one step of the controller, and pass it to the oracles.  Raises Violation."""
         world = self._world
-        self._count(now)
+        self._count_step(now)
         controller = world.controller
         if self._tolerant:
             note = partial(self._note_broken_invariant, model, event)
@@ -256,12 +256,12 @@ class Program(Supervised[Any, Any]):
         except Exception as error:
             raise _step_violation(model, event, error) from error
         if world.trace.on and step.model.phase != model.phase:
-            self._say(f"{model.phase} -> {step.model.phase}, after {event}")
+            self._trace(f"{model.phase} -> {step.model.phase}, after {event}")
         world.see(Stepped(event=event, before=model, step=step))
         self._wake_at = step.wake_at
         self._unsaved.append(event)
         if step.save is None and getattr(step.model, "save_at", None) is None:
-            self.record_is_current()
+            self.mark_events_durable()
         return step
 
     def _after_step(self, _event: Event, _before: Any, _step: Step[Any, Any]) -> None:
@@ -269,7 +269,7 @@ class Program(Supervised[Any, Any]):
         saved = getattr(self.model, "save_at", None) is None
         if saved and self.model is not None and self.model.phase != self._state:
             self._state = self.model.phase
-            self.has_moved |= self._state != self._first_state
+            self.has_changed_state |= self._state != self._first_state
             self.on_new_state()
         self._check_environment()
 
@@ -289,11 +289,11 @@ class Program(Supervised[Any, Any]):
             with _assertions_as_violation("The environment's assertions hold.", "check"):
                 check(self.environment, self.model)
 
-    def _released(self, command: Command) -> None:
+    def _on_command_sent(self, command: Command) -> None:
         self._has_sent = True
         others = (entry for entry in self._pending_commands if entry[0] != command)
         self._pending_commands = [*others, (command, requested_in(self.model, command))]
-        self._say(f"asks  {command}")
+        self._trace(f"asks  {command}")
 
     # Faults of single commands and saves
 
@@ -334,18 +334,18 @@ class Program(Supervised[Any, Any]):
 
     # Commands at the machines
 
-    def delay_of(self, command: Command) -> float:
+    def draw_delay(self, command: Command) -> float:
         """Draw the seconds until a command starts."""
         if self._world.healed or isinstance(command, self.environment.instant):
             return 0.0
-        arrived_by = self._world.clock.now + self.slowest + 2 * CALL_SECONDS
+        arrived_by = self._world.clock.now + self.max_command_delay + 2 * CALL_TIMEOUT_SECONDS
         self._quiet_at = max(self._quiet_at, arrived_by)
-        return self._delays.uniform(0.0, self.slowest)
+        return self._delays.uniform(0.0, self.max_command_delay)
 
-    def delay_of_lost(self, command: Command) -> float:
+    def draw_lost_request_delay(self, command: Command) -> float:
         """Draw the seconds until a lost request arrives.  Half of them expire before that."""
-        delay = self._delays.uniform(0.0, 2 * min(command.longest_delay, 2 * CALL_SECONDS))
-        self._quiet_at = max(self._quiet_at, self._world.clock.now + delay + self.slowest)
+        delay = self._delays.uniform(0.0, 2 * min(command.longest_delay, 2 * CALL_TIMEOUT_SECONDS))
+        self._quiet_at = max(self._quiet_at, self._world.clock.now + delay + self.max_command_delay)
         return delay
 
     def serve_commands(self, machine: str) -> None:
@@ -425,7 +425,7 @@ class _DiskStore:
         record, self._pending_record = self._pending_record, None
         if fault is None or fault.takes_effect:
             self._world.record = record
-            self._program.record_is_current()
+            self._program.mark_events_durable()
         return report_save(self._program.environment, record, fault)
 
 
@@ -444,14 +444,14 @@ class _NetworkPort:
         world = self._world
         program = world.program
         self._open_calls.append(call := _Call(command, program.draw_fault(command)))
-        delay = program.delay_of(command)
+        delay = program.draw_delay(command)
         local = isinstance(command, (*program.environment.local, *program.environment.instant))
         if call.fault and not call.fault.takes_effect:
             world.clock.call_after(delay, self._finish_call, call, ())
             if local or call.fault == FAILS:
                 return
             # A request that seems lost may still arrive after its sender has given up.
-            delay += program.delay_of_lost(command)
+            delay += program.draw_lost_request_delay(command)
         if local:
             world.clock.call_after(delay, self._run_locally, call)
             return
@@ -461,7 +461,7 @@ class _NetworkPort:
             "controller",
             (machine, PORT),
             call,
-            CALL_SECONDS,
+            CALL_TIMEOUT_SECONDS,
             partial(self._finish_call, call),
         )
         world.clock.call_after(delay, world.network.call, *arguments)
@@ -475,7 +475,7 @@ class _NetworkPort:
         if call not in self._open_calls:
             return
         self._open_calls.remove(call)
-        call.lose_track(self._world.clock.now)
+        call.start_expiry(self._world.clock.now)
         if call.fault and call.fault.result == "crash":
             self._world.program.kill(0.0 if self._world.healed else call.fault.downtime)
             return
@@ -491,5 +491,5 @@ class _NetworkPort:
     def close(self) -> None:
         """Stop waiting for all calls.  Those on the network may still take effect."""
         for call in self._open_calls:
-            call.lose_track(self._world.clock.now)
+            call.start_expiry(self._world.clock.now)
         self._open_calls = []

@@ -17,15 +17,15 @@ from etcdmesos.simulation.engine.hosts import Host, Hosts, Supervised
 from etcdmesos.simulation.engine.network import Network
 
 __all__ = [
-    "LASTING",
-    "OFTEN",
-    "PAUSES",
-    "Course",
+    "FAULT_DURATIONS",
+    "FAULT_PAUSES",
+    "HIGH_WEIGHT",
+    "FaultPlan",
     "Trace",
     "VirtualWorld",
-    "break_down",
-    "draw",
-    "mix",
+    "draw_fault_plan",
+    "draw_fault_weights",
+    "inject_random_faults",
 ]
 
 
@@ -166,17 +166,17 @@ class VirtualWorld:
 # Mixing all faults hides the bugs that appear only when most of the system is healthy (Groce et
 # al., "Swarm testing", 2012).  So each seed omits many kinds of faults, and injects others often.
 
-PAUSES = (0.2, 0.5, 1.0, 4.0, 15.0, 60.0, 120.0, 240.0)
+FAULT_PAUSES = (0.2, 0.5, 1.0, 4.0, 15.0, 60.0, 120.0, 240.0)
 """The choices for the mean seconds between faults.  The long ones leave time to recover."""
-LASTING = (1.0, 4.0, 15.0, 60.0)
+FAULT_DURATIONS = (1.0, 4.0, 15.0, 60.0)
 """The choices for the mean duration of a fault, in seconds."""
-RARE = 0.2
-OFTEN = 3.0
-PICKS = 1 << 16
+LOW_WEIGHT = 0.2
+HIGH_WEIGHT = 3.0
+PICK_RANGE = 1 << 16
 
 
 @frozen(kw_only=True)
-class Course:
+class FaultPlan:
     """The random faults that a run injects, and their timing.  Times are in seconds."""
 
     faults: Mapping[str, float] = field(factory=dict)
@@ -189,24 +189,30 @@ class Course:
     """The average `seconds` of a drawn fault, which sets how long it lasts."""
 
 
-def draw(random: Random, names: Sequence[str]) -> Course:
+def draw_fault_plan(random: Random, names: Sequence[str]) -> FaultPlan:
     """Draw a plan that uses some of the faults in `names`."""
-    return Course(
-        faults=mix(random, names),
+    return FaultPlan(
+        faults=draw_fault_weights(random, names),
         faults_wanted=random.randint(5, 12),
-        fault_pause=random.choice(PAUSES),
-        fault_seconds=random.choice(LASTING),
+        fault_pause=random.choice(FAULT_PAUSES),
+        fault_seconds=random.choice(FAULT_DURATIONS),
     )
 
 
-def mix(random: Random, names: Sequence[str]) -> dict[str, float]:
+def draw_fault_weights(random: Random, names: Sequence[str]) -> dict[str, float]:
     """Choose about half of the faults in `names`, and return a random weight for each."""
     share = random.choice((0.25, 0.5, 0.8))
-    weights = {name: random.choice((RARE, 1.0, OFTEN)) for name in names if random.random() < share}
+    weights = {
+        name: random.choice((LOW_WEIGHT, 1.0, HIGH_WEIGHT))
+        for name in names
+        if random.random() < share
+    }
     return weights or ({random.choice(names): 1.0} if names else {})
 
 
-def break_down(world: VirtualWorld, plan: Course, fault_classes: Mapping[str, type[Fault]]) -> None:
+def inject_random_faults(
+    world: VirtualWorld, plan: FaultPlan, fault_classes: Mapping[str, type[Fault]]
+) -> None:
     """Inject the plan's number of random faults, with a random pause before and after each."""
     random = world.apart("faults")
     names = list(plan.faults)
@@ -217,7 +223,7 @@ def break_down(world: VirtualWorld, plan: Course, fault_classes: Mapping[str, ty
         for _ in range(len(names)):
             fault_class = fault_classes[random.choices(names, weights)[0]]
             seconds = round(random.expovariate(1.0 / plan.fault_seconds), 3)
-            fault = fault_class(pick=random.randrange(PICKS), seconds=seconds)
+            fault = fault_class(pick=random.randrange(PICK_RANGE), seconds=seconds)
             if not fault.available(world):
                 world._skip(fault)
             else:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault
-from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -23,14 +23,14 @@ class AddressesChanged(Fault):
 
     def available(self, world: World) -> bool:
         # A seed member whose address changes before it is verified waits for an operator.
-        record = world.books.durable
+        record = world.ledger.saved_record
         no_recovery_in_progress = (
             record is not None and record.reseed is None and record.restore is None
         )
-        return no_recovery_in_progress and bool(hosts(world))
+        return no_recovery_in_progress and bool(hosts_with_executors(world))
 
     def inject(self, world: World) -> None:
-        machines = hosts(world)
+        machines = hosts_with_executors(world)
         for machine in machines[self.pick // 2 % len(machines) :]:
             world.mesos.power_off(machine)
             world.mesos.change_address(machine)

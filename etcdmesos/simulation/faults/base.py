@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-__all__ = ["HITS", "Fault", "at_order", "chosen", "hit", "registered"]
+__all__ = ["FAILURES", "Fault", "cause_failure", "chosen", "on_executor_command", "registered"]
 
 
 _registered: dict[str, type[Fault]] = {}
@@ -46,11 +46,11 @@ def registered() -> Mapping[str, type[Fault]]:
 # Helpers for faults that wait for a command to an executor.
 
 
-HITS = ("scheduler", "executor", "etcd", "pause", "disk", "agent")
+FAILURES = ("scheduler", "executor", "etcd", "pause", "disk", "agent")
 """The process to kill.  "pause" freezes the executor instead, and "disk" fills its disk."""
 
 
-def at_order(
+def on_executor_command(
     world: World, kind: type[orders.Order], callback: Callable[[orders.Order], object]
 ) -> None:
     """Pass the next executor command of this kind to `callback`, unless all faults have stopped."""
@@ -67,7 +67,7 @@ def at_order(
     world.scheduler.watch(watch)
 
 
-def hit(world: World, failure: str, task_id: str, seconds: float) -> None:
+def cause_failure(world: World, failure: str, task_id: str, seconds: float) -> None:
     """Cause one of FAILURES in the scheduler, or on the machine of this task.
 
     The agent is killed instead of an etcd that is not running.  A frozen executor, a full disk and

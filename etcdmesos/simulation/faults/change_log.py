@@ -10,16 +10,16 @@ from attrs import frozen
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.backups.moment import Moment
 from etcdmesos.simulation.faults.base import Fault, chosen
-from etcdmesos.simulation.faults.recoveries import kill_everybody
-from etcdmesos.simulation.simulated.backups.storage import PARTY
+from etcdmesos.simulation.faults.recoveries import kill_all_containers
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.simulation.simulated.etcd.log import Kind
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 GROUP = "change_log"
-FETCHES = 12
-NOTICED_AFTER = 15.0
+FETCHES_PER_CLOSURE = 12
+OPERATOR_DELAY_SECONDS = 15.0
 """Seconds until an operator has seen that all members are dead."""
 
 
@@ -30,7 +30,7 @@ def _any_member_serves(world: World) -> bool:
 def _propose(world: World, pick: int, kind: Kind) -> None:
     """Propose a Raft entry of this kind through a serving member, and ignore the result."""
     member = chosen([process for process in world.etcd.processes if process.ready], pick)
-    member.do(member.server.propose_and, (kind, None, lambda _: None))
+    member.run_or_defer(member.server.propose_with_callback, (kind, None, lambda _: None))
 
 
 @frozen(kw_only=True)
@@ -81,15 +81,15 @@ class SegmentRots(Fault):
     group = GROUP
 
     def available(self, world: World) -> bool:
-        return world.storage is not None and bool(world.storage.segments.sound())
+        return world.storage is not None and bool(world.storage.segments.intact())
 
     def inject(self, world: World) -> None:
         assert world.storage is not None
-        segment = chosen(world.storage.segments.sound()[-4:], self.pick // 6)
-        world.storage.segments.spoil(segment, gone=self.pick % 2 == 0)
-        world.say(PARTY, f"{segment.folder}/{segment.file} is damaged")
+        segment = chosen(world.storage.segments.intact()[-4:], self.pick // 6)
+        world.storage.segments.damage(segment, gone=self.pick % 2 == 0)
+        world.say(BACKUP_ENDPOINT, f"{segment.folder}/{segment.file} is damaged")
         if self.pick % 3 == 0:
-            kill_everybody(world, 0.0)
+            kill_all_containers(world, 0.0)
 
 
 @frozen(kw_only=True)
@@ -108,8 +108,8 @@ class OperatorCloses(Fault):
         world.operator.close()
         seconds = self.seconds + 2 * world.initial_settings.change_log_interval
         world.clock.call_after(seconds, world.operator.reopen)
-        for number in range(FETCHES):
-            world.clock.call_after(2 * seconds * number / FETCHES, self._fetch, world)
+        for number in range(FETCHES_PER_CLOSURE):
+            world.clock.call_after(2 * seconds * number / FETCHES_PER_CLOSURE, self._fetch, world)
 
     def _fetch(self, world: World) -> None:
         with contextlib.suppress(TargetFailed):
@@ -124,15 +124,15 @@ class OperatorGoesBack(Fault):
     group = GROUP
 
     def available(self, world: World) -> bool:
-        return bool(world.books.acknowledged) and bool(world.operator.restorable())
+        return bool(world.ledger.acknowledged) and bool(world.operator.restorable())
 
     def inject(self, world: World) -> None:
         at = world.operator.moment(self.pick // 2)
         if self.pick % 2:
             world.operator.restore(over_living=True, at=at)
         else:
-            kill_everybody(world, 0.0)
-            world.clock.call_after(NOTICED_AFTER, self._restore, world, at)
+            kill_all_containers(world, 0.0)
+            world.clock.call_after(OPERATOR_DELAY_SECONDS, self._restore, world, at)
 
     def _restore(self, world: World, at: Moment) -> None:
         if not world.healed:

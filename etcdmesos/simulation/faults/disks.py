@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 DISK_WATCH_INTERVAL = 60.0
 """Seconds between two checks of its disk by an agent.  If the disk is more than 90 % full, the
 agent deletes the sandboxes of all finished tasks."""
-LONG = 600.0
+LONG_FAULT_SECONDS = 600.0
 """Seconds that a long fault lasts at least: longer than every timeout of the scheduler."""
-CRASH_AFTER = 5.0
+CRASH_GAP_SECONDS = 5.0
 """Seconds from the first crash to the others.  Clients write meanwhile."""
 
 
@@ -33,7 +33,7 @@ class DiskFillsUp(Fault):
         return bool(_hosts_with_space(world))
 
     def inject(self, world: World) -> None:
-        fill(world, chosen(_hosts_with_space(world), self.pick), self.seconds)
+        fill_disk(world, chosen(_hosts_with_space(world), self.pick), self.seconds)
 
 
 @frozen(kw_only=True)
@@ -42,7 +42,7 @@ class AllDisksFillUp(DiskFillsUp):
 
     def inject(self, world: World) -> None:
         for host in _hosts_with_space(world):
-            fill(world, host, self.seconds)
+            fill_disk(world, host, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -51,7 +51,7 @@ class AllDisksStayFull(DiskFillsUp):
 
     def inject(self, world: World) -> None:
         for host in _hosts_with_space(world):
-            fill(world, host, LONG + self.seconds)
+            fill_disk(world, host, LONG_FAULT_SECONDS + self.seconds)
 
 
 def _hosts_with_space(world: World) -> list[Host]:
@@ -60,7 +60,7 @@ def _hosts_with_space(world: World) -> list[Host]:
     return [host for host in hosts if not world.etcd.out_of_space(host)]
 
 
-def fill(world: World, host: Host, seconds: float) -> None:
+def fill_disk(world: World, host: Host, seconds: float) -> None:
     """Fill an agent's disk for `seconds`.  etcd exits at its next write, and cannot start."""
     freed = False
 
@@ -104,13 +104,13 @@ class EtcdsCrashInTurn(LogReplaysSlowly):
 
     def inject(self, world: World) -> None:
         first, *others = _serving_etcds(world)
-        _crash_with_slow_replay(world, first, CRASH_AFTER + self.seconds)
+        _crash_with_slow_replay(world, first, CRASH_GAP_SECONDS + self.seconds)
 
         def crash_others() -> None:
             for process in () if world.healed else others:
                 process.kill()
 
-        world.clock.call_after(CRASH_AFTER, crash_others)
+        world.clock.call_after(CRASH_GAP_SECONDS, crash_others)
 
 
 def _serving_etcds(world: World) -> list[EtcdProcess]:

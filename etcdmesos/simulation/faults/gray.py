@@ -100,7 +100,7 @@ class MemberDistant(DiskHangs):
         host = chosen(_serving_hosts(world), self.pick)
 
         def set_distance(seconds: float) -> None:
-            for endpoint in world.network.parties:
+            for endpoint in world.network.endpoints:
                 if endpoint != host.name:
                     world.network.slow(host.name, endpoint, seconds)
 
@@ -114,7 +114,7 @@ def delay_disks(world: World, hosts: list[Host], delay: float, seconds: float) -
     def set_delay(value: float) -> None:
         for host in hosts:
             host.disk.delay = value
-        world.etcd.review()
+        world.etcd.update_timers()
 
     set_delay(delay)
     world.undo_after(seconds, lambda: set_delay(0.0))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault, chosen
-from etcdmesos.simulation.faults.recoveries import kill_everybody
+from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.simulated.mesos.master import MASTER
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ def _powered_agents(world: World) -> list[str]:
 # Faults that stop all members at once, and the loss of a disk.
 
 
-NEVER = 3600.0
+LONG_DOWNTIME_SECONDS = 3600.0
 """A fault of this length usually lasts until all faults stop."""
 
 
@@ -142,7 +142,9 @@ class PowerCut(Fault):
         world.undo_after(self.seconds / 4, mesos.start_master)
         for number, agent in enumerate(agents):
             downtime = (
-                NEVER if number == self.pick % 4 else self.seconds * (1 + number) / len(agents)
+                LONG_DOWNTIME_SECONDS
+                if number == self.pick % 4
+                else self.seconds * (1 + number) / len(agents)
             )
             world.undo_after(downtime, partial(mesos.power_on, agent, new_id=new_id))
 
@@ -157,7 +159,7 @@ class EverybodyEnds(Fault):
         return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
-        kill_everybody(world, 0.0 if self.pick % 3 else min(self.seconds, 2.0))
+        kill_all_containers(world, 0.0 if self.pick % 3 else min(self.seconds, 2.0))
 
 
 @frozen(kw_only=True)
@@ -189,7 +191,7 @@ def erase_data(world: World, agent: str) -> None:
 # Machines that vanish without closing their connections, so requests to them must time out.
 
 
-AWAY = 4.0
+DURATION_FACTOR = 4.0
 """These faults last this many times `seconds`, because only a timeout reveals them."""
 
 
@@ -211,7 +213,7 @@ class SchedulerVanishes(Fault):
             scheduler.host.power_on()
             scheduler.start()
 
-        world.undo_after(AWAY * self.seconds, undo)
+        world.undo_after(DURATION_FACTOR * self.seconds, undo)
 
 
 @frozen(kw_only=True)
@@ -232,13 +234,13 @@ class MasterVanishes(Fault):
             world.network.set_down(MASTER[0], False)
             world.mesos.start_master()
 
-        world.undo_after(AWAY * self.seconds, undo)
+        world.undo_after(DURATION_FACTOR * self.seconds, undo)
 
 
 # Faults of persistent volumes: offered late, under another agent's id, or destroyed by others.
 
 
-AT_LEAST = 1.0
+EXIT_DETECTION_SECONDS = 1.0
 """The time until an agent notices that an executor has exited."""
 
 
@@ -283,7 +285,7 @@ class VolumeDestroyed(Fault):
             world.mesos.destroy_volume(host, volume)
             offered_elsewhere.discard(host)
 
-        world.undo_after(max(self.seconds, AT_LEAST), undo)
+        world.undo_after(max(self.seconds, EXIT_DETECTION_SECONDS), undo)
 
 
 @frozen(kw_only=True)

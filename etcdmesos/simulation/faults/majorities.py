@@ -33,7 +33,7 @@ class MajorityKilled(Fault):
         if len(running) > 4 and self.pick % 3 == 0:
             self._kill_with_lagging_survivor(world, running)
             return
-        kill_a_majority(world, self.pick, 0.0 if self.pick % 2 else self.seconds)
+        kill_majority(world, self.pick, 0.0 if self.pick % 2 else self.seconds)
 
     def _kill_with_lagging_survivor(self, world: World, running: list[ExecutorHost]) -> None:
         """Cut one member off while clients write, then kill all others except one follower."""
@@ -75,11 +75,11 @@ class MajorityLosesPower(Fault):
     group = "quorum"
 
     def available(self, world: World) -> bool:
-        return len(hosts(world)) > 2
+        return len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
         new_id = self.pick % 3 == 0
-        lost = majority(hosts(world), self.pick)
+        lost = choose_majority(hosts_with_executors(world), self.pick)
         for agent in lost:
             world.mesos.power_off(agent)
             if new_id:
@@ -89,7 +89,7 @@ class MajorityLosesPower(Fault):
             for agent in lost:
                 world.mesos.power_on(agent, new_id=new_id)
 
-        world.undo_after(long_enough(world, self.pick, self.seconds), undo)
+        world.undo_after(long_outage_seconds(world, self.pick, self.seconds), undo)
 
 
 @frozen(kw_only=True)
@@ -100,13 +100,13 @@ class MajorityCutOff(Fault):
     group = "quorum"
 
     def available(self, world: World) -> bool:
-        return len(hosts(world)) > 2
+        return len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
         network = world.network
-        isolated = majority(hosts(world), self.pick)
+        isolated = choose_majority(hosts_with_executors(world), self.pick)
         clients_can_write = self.pick % 2 == 0
-        others = [endpoint for endpoint in network.parties if endpoint not in isolated]
+        others = [endpoint for endpoint in network.endpoints if endpoint not in isolated]
         if clients_can_write:
             others.remove("client")
         for host in isolated:
@@ -118,7 +118,7 @@ class MajorityCutOff(Fault):
                 for other in others:
                     network.heal(host, other)
 
-        world.undo_after(long_enough(world, self.pick, self.seconds), undo)
+        world.undo_after(long_outage_seconds(world, self.pick, self.seconds), undo)
 
 
 @frozen(kw_only=True)
@@ -130,16 +130,16 @@ class TimeOutInterrupted(Fault):
     group = "quorum"
 
     def available(self, world: World) -> bool:
-        return len(hosts(world)) > 2 and world.mesos.master.running
+        return len(hosts_with_executors(world)) > 2 and world.mesos.master.running
 
     def inject(self, world: World) -> None:
         network = world.network
         clock = world.clock
-        isolated = majority(hosts(world), self.pick)
+        isolated = choose_majority(hosts_with_executors(world), self.pick)
         links = [
             (host, endpoint)
             for host in isolated
-            for endpoint in network.parties
+            for endpoint in network.endpoints
             if endpoint not in isolated
         ]
         detection_seconds = 6 * world.options.ping_timeout + 2.0
@@ -193,7 +193,7 @@ class SchedulerSeesNobody(Fault):
             for link in links:
                 network.heal(*link)
 
-        world.undo_after(long_enough(world, self.pick, self.seconds), undo)
+        world.undo_after(long_outage_seconds(world, self.pick, self.seconds), undo)
 
 
 @frozen(kw_only=True)
@@ -207,7 +207,7 @@ class SurvivorStandsStill(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        survivor = chosen(kill_a_majority(world, self.pick, 0.0), self.pick // 3)
+        survivor = chosen(kill_majority(world, self.pick, 0.0), self.pick // 3)
         etcd = survivor.etcd
         seconds = 10.0 + self.seconds * (1 + self.pick % 5)
         if self.pick % 2 and etcd is not None:
@@ -229,7 +229,7 @@ class SurvivorsDiskFull(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        survivors = kill_a_majority(world, self.pick, 0.0)
+        survivors = kill_majority(world, self.pick, 0.0)
         disk = chosen(survivors, self.pick // 3).container.host.disk
         disk.full = True
 
@@ -250,7 +250,7 @@ class SurvivorsDataDamaged(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        survivors = kill_a_majority(world, self.pick, 0.0, leave=2)
+        survivors = kill_majority(world, self.pick, 0.0, leave=2)
         etcd = chosen(survivors, self.pick // 3).etcd
         if etcd is not None and etcd.directory is not None:
             etcd.directory.damaged = True
@@ -269,7 +269,7 @@ class MajorityLostInPlace(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        for survivor in kill_a_majority(world, self.pick, 0.0):
+        for survivor in kill_majority(world, self.pick, 0.0):
             if survivor.etcd is not None:
                 survivor.etcd.kill()
 
@@ -284,7 +284,7 @@ class MajorityWithoutEtcd(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        victims = majority(list(world.executors.running), self.pick)
+        victims = choose_majority(list(world.executors.running), self.pick)
         until = world.clock.now + self.seconds
 
         def kill() -> None:
@@ -297,25 +297,23 @@ class MajorityWithoutEtcd(Fault):
         kill()
 
 
-def kill_a_majority(
-    world: World, pick: int, within: float, *, leave: int = 1
-) -> list[ExecutorHost]:
+def kill_majority(world: World, pick: int, within: float, *, leave: int = 1) -> list[ExecutorHost]:
     """Kill a majority of the containers over `within` seconds, and return the survivors."""
     running = list(world.executors.running)
-    victims = majority(running, pick, leave)
+    victims = choose_majority(running, pick, leave)
     for number, executor in enumerate(victims):
         world.clock.call_after(within * number / len(victims), executor.kill)
     return [executor for executor in running if executor not in victims]
 
 
-def majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
+def choose_majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
     """Return the smallest majority, or for some picks all but `leave` items if that is more."""
     quorum = len(items) // 2 + 1
     count = quorum if pick // 7 % 2 else max(quorum, len(items) - leave)
     return [items[(pick // 14 + number) % len(items)] for number in range(count)]
 
 
-def hosts(world: World) -> list[str]:
+def hosts_with_executors(world: World) -> list[str]:
     """Return the names of the machines that run an executor."""
     names: dict[str, None] = {}
     for executor in world.executors.running:
@@ -323,7 +321,7 @@ def hosts(world: World) -> list[str]:
     return list(names)
 
 
-def long_enough(world: World, pick: int, seconds: float) -> float:
+def long_outage_seconds(world: World, pick: int, seconds: float) -> float:
     """Return a duration that outlasts Mesos' agent timeout, and for most picks a reseed too."""
     past_agent_timeout = 5 * world.options.ping_timeout + seconds
     return past_agent_timeout + (

@@ -112,31 +112,31 @@ class UpdateRepeated(Fault):
     def inject(self, world: World) -> None:
         for executor in world.mesos.executors():
             for agent in world.mesos.agents:
-                world.mesos.repeat_update(agent, executor.first.id)
+                world.mesos.repeat_update(agent, executor.first_task.id)
 
 
 # The maintenance schedule, and the ways in which Mesos reports it.
 
 
 FROM_NOW_ON = Unavailability(start=0.0, end=math.inf)
-SLOWLY = 20.0
+DURATION_FACTOR = 20.0
 """Maintenance lasts this many times `seconds`, so that a member can join elsewhere."""
-AGAIN = 1.0
+REOFFER_SECONDS = 1.0
 """Seconds until Mesos repeats an inverse offer that it has rescinded."""
 
 
-def schedule(world: World, host: str) -> None:
+def schedule_maintenance(world: World, host: str) -> None:
     """Add `host` to the maintenance schedule."""
     world.mesos.registry.maintenance[host] = FROM_NOW_ON
 
 
-def unschedule(world: World, host: str) -> None:
+def cancel_maintenance(world: World, host: str) -> None:
     """Remove `host` from the maintenance schedule, and rescind its inverse offer."""
     if world.mesos.registry.maintenance.pop(host, None) is not None:
         _rescind_inverse_offer(world, host)
 
 
-def ask_to_leave(world: World, member: Member) -> None:
+def send_inverse_offer(world: World, member: Member) -> None:
     """Send the scheduler an inverse offer for the agent of `member`."""
     offer = InverseOffer(
         id=f"inverse-{member.hostname}", agent_id=member.agent_id, window=FROM_NOW_ON
@@ -165,8 +165,8 @@ class MachineScheduledSilently(Fault):
 
     def inject(self, world: World) -> None:
         host = chosen(_members(world), self.pick).hostname
-        schedule(world, host)
-        world.undo_after(SLOWLY * self.seconds, lambda: unschedule(world, host))
+        schedule_maintenance(world, host)
+        world.undo_after(DURATION_FACTOR * self.seconds, lambda: cancel_maintenance(world, host))
 
 
 @frozen(kw_only=True)
@@ -183,9 +183,9 @@ class SchedulePostedAgain(Fault):
         for host in world.mesos.registry.maintenance:
             _rescind_inverse_offer(world, host)
         if self.pick % 2:
-            world.clock.call_after(AGAIN, self._repeat_inverse_offers, world)
+            world.clock.call_after(REOFFER_SECONDS, self._repeat_inverse_offers, world)
 
     def _repeat_inverse_offers(self, world: World) -> None:
         for member in _members(world):
             if member.hostname in world.mesos.registry.maintenance:
-                ask_to_leave(world, member)
+                send_inverse_offer(world, member)

@@ -17,12 +17,12 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
 
-CHANGES = (AddLearner, PromoteLearner, RemoveMember)
-CUT_FOR = 6.0
+MEMBERSHIP_CHANGES = (AddLearner, PromoteLearner, RemoveMember)
+CUT_SECONDS = 6.0
 """This is longer than the timeout of a request."""
-LOOKS_EVERY = 0.1
+POLL_SECONDS = 0.1
 """Seconds between two checks for a joining member."""
-HANGS = 12.0
+AGENT_HANG_SECONDS = 12.0
 """This is longer than an executor waits for its agent's response."""
 
 
@@ -101,7 +101,9 @@ class JoinerLosesItsAgent(Fault):
             agent = joiner.etcd.host.name
             if self.pick % 2:
                 mesos.pause_agent(agent)
-                world.undo_after(HANGS + self.seconds, lambda: mesos.restart_agent(agent))
+                world.undo_after(
+                    AGENT_HANG_SECONDS + self.seconds, lambda: mesos.restart_agent(agent)
+                )
             else:
                 mesos.kill_agent(agent)
                 world.undo_after(1.0 + self.seconds, lambda: mesos.start_agent(agent))
@@ -165,9 +167,9 @@ class CutAtChange(Fault):
         def on_command(command: Command) -> bool:
             if world.healed:
                 return True
-            if isinstance(command, CHANGES) and world.random.random() < 0.5:
+            if isinstance(command, MEMBERSHIP_CHANGES) and world.random.random() < 0.5:
                 # Cut after the request is sent.  Otherwise the scheduler would know that it failed.
-                agent = world.network.party_at(address_of(command.client_url)[0])
+                agent = world.network.endpoint_at(address_of(command.client_url)[0])
                 world.clock.call_after(0.0, self._cut, world, agent)
             return False
 
@@ -178,7 +180,7 @@ class CutAtChange(Fault):
         scheduler = world.scheduler.host.name
         response_only = world.random.random() < 0.7
         network.cut(agent, scheduler, one_way=response_only)
-        world.undo_after(CUT_FOR, lambda: network.heal(agent, scheduler, one_way=response_only))
+        world.undo_after(CUT_SECONDS, lambda: network.heal(agent, scheduler, one_way=response_only))
 
 
 @frozen(kw_only=True)
@@ -214,7 +216,7 @@ def _serving_etcds(world: World) -> list[EtcdProcess]:
 
     That spares a cluster before its adoption, because the scheduler refuses an unhealthy cluster.
     """
-    record = world.books.durable
+    record = world.ledger.saved_record
     if record is None or not record.members:
         return []
     return [etcd for etcd in world.etcd.processes if etcd.ready and not etcd.paused]
@@ -235,7 +237,7 @@ def _on_next_joiner(world: World, seconds: float, callback: Callable[[ExecutorHo
             (executor for executor in world.executors.running if _is_joining(executor)), None
         )
         if joiner is None:
-            world.clock.call_after(LOOKS_EVERY, poll)
+            world.clock.call_after(POLL_SECONDS, poll)
         else:
             waiting = False
             callback(joiner)
@@ -250,10 +252,12 @@ def _on_next_joiner(world: World, seconds: float, callback: Callable[[ExecutorHo
 
 def _is_joining(executor: ExecutorHost) -> bool:
     etcd = executor.etcd
-    return etcd is not None and etcd.options.initial_cluster_state == "existing" and not votes(etcd)
+    return (
+        etcd is not None and etcd.options.initial_cluster_state == "existing" and not is_voter(etcd)
+    )
 
 
-def votes(etcd: EtcdProcess) -> bool:
+def is_voter(etcd: EtcdProcess) -> bool:
     """Return whether `etcd` is running, and is a voter in its own member list."""
     return etcd.serving_peers and etcd.member_id in etcd.raft.state.voters
 
@@ -270,7 +274,7 @@ class VoterDiesAtChange(Fault):
         return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        kinds = (AddLearner,) if self.pick % 2 else CHANGES
+        kinds = (AddLearner,) if self.pick % 2 else MEMBERSHIP_CHANGES
         changes_left = self.pick // 2 % 3
         delay = self.pick // 6 % 5 / 20
 
@@ -292,7 +296,7 @@ class VoterDiesAtChange(Fault):
             executor
             for executor in world.executors.running
             if executor.etcd is not None
-            and votes(executor.etcd)
+            and is_voter(executor.etcd)
             and executor.etcd.options.name != changed_member
         ]
         if voters:
@@ -326,4 +330,6 @@ class TwoFailDifferently(Fault):
 
 
 def _voters(world: World) -> list[EtcdProcess]:
-    return [etcd for etcd in world.etcd.processes if etcd.ready and not etcd.paused and votes(etcd)]
+    return [
+        etcd for etcd in world.etcd.processes if etcd.ready and not etcd.paused and is_voter(etcd)
+    ]

@@ -19,11 +19,11 @@ class WayCut(Fault):
     """Traffic between any two machines is blocked, in one direction or both."""
 
     def available(self, world: World) -> bool:
-        return len(world.network.parties) > 1
+        return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
         network = world.network
-        a, b = _choose_pair(network.parties, self.pick)
+        a, b = _choose_pair(network.endpoints, self.pick)
         one_way = self.pick % 3 == 0
         network.cut(a, b, one_way=one_way)
         world.undo_after(self.seconds, lambda: network.heal(a, b, one_way=one_way))
@@ -34,11 +34,11 @@ class PartyIsolated(Fault):
     """Any one machine is cut off from all others."""
 
     def available(self, world: World) -> bool:
-        return len(world.network.parties) > 1
+        return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
         network = world.network
-        endpoint = chosen(network.parties, self.pick)
+        endpoint = chosen(network.endpoints, self.pick)
         network.isolate(endpoint)
         world.undo_after(self.seconds, lambda: _reconnect(world, (endpoint,)))
 
@@ -88,11 +88,11 @@ class LinkSlow(Fault):
     """Messages between any two machines take 0.1 to 2 s longer."""
 
     def available(self, world: World) -> bool:
-        return len(world.network.parties) > 1
+        return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
         network = world.network
-        a, b = _choose_pair(network.parties, self.pick)
+        a, b = _choose_pair(network.endpoints, self.pick)
         network.slow(a, b, 0.1 + self.pick % 20 / 10)
         world.undo_after(self.seconds, lambda: network.slow(a, b, 0.0))
 
@@ -166,6 +166,6 @@ def _reconnect(world: World, *groups: tuple[str, ...]) -> None:
     """Heal the links between each group and all machines outside it."""
     for group in groups:
         for endpoint in group:
-            for other in world.network.parties:
+            for other in world.network.endpoints:
                 if other != endpoint and other not in group:
                     world.network.heal(endpoint, other)

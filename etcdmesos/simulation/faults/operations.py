@@ -8,17 +8,21 @@ from attrs import evolve, frozen
 
 from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
 from etcdmesos.simulation.faults.base import Fault, chosen
-from etcdmesos.simulation.faults.masters import ask_to_leave, schedule, unschedule
+from etcdmesos.simulation.faults.masters import (
+    cancel_maintenance,
+    schedule_maintenance,
+    send_inverse_offer,
+)
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.engine.hosts import Host
     from etcdmesos.simulation.world import World
 
-SLOWLY = 4.0
+UNDO_DELAY_FACTOR = 4.0
 """The operator undoes a change after this many times `seconds`."""
-LESS = 0.9
+REDUCED_CPUS = 0.9
 """A rollout changes a member's CPU limit between 1 and this."""
-QUICK = 5.0
+MAX_ROLLOUT_PROBE_INTERVAL = 5.0
 """The longest probe interval, in seconds, with which a rollout finishes before the run ends."""
 
 
@@ -33,7 +37,7 @@ class ChangesPaused(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        seconds = SLOWLY * self.seconds
+        seconds = UNDO_DELAY_FACTOR * self.seconds
         world.operator.pause(max(1, round(seconds)))
         if self.pick % 2:
             world.undo_after(seconds / 2, world.operator.resume)
@@ -91,7 +95,7 @@ class ClusterResized(Fault):
     def inject(self, world: World) -> None:
         size = world.initial_settings.cluster_size
         world.operator.resize(1 + (size + self.pick % MAX_CLUSTER_SIZE) % MAX_CLUSTER_SIZE)
-        world.undo_after(SLOWLY * self.seconds, lambda: world.operator.resize(size))
+        world.undo_after(UNDO_DELAY_FACTOR * self.seconds, lambda: world.operator.resize(size))
 
 
 @frozen(kw_only=True)
@@ -102,13 +106,16 @@ class MembersRolledOn(Fault):
     group = "operators"
 
     def available(self, world: World) -> bool:
-        return world.scheduler.running and world.initial_settings.probe_interval <= QUICK
+        return (
+            world.scheduler.running
+            and world.initial_settings.probe_interval <= MAX_ROLLOUT_PROBE_INTERVAL
+        )
 
     def inject(self, world: World) -> None:
-        cpus = LESS if world.settings.cpus != LESS else 1.0
+        cpus = REDUCED_CPUS if world.settings.cpus != REDUCED_CPUS else 1.0
         world.settings = evolve(world.settings, cpus=cpus)
         world.scheduler.stop()
-        world.operator.roll_on()
+        world.operator.keep_rolling_out()
 
 
 @frozen(kw_only=True)
@@ -126,9 +133,11 @@ class MachineScheduled(Fault):
         model = world.scheduler.model
         assert model is not None
         member = chosen(model.record.members, self.pick)
-        schedule(world, member.hostname)
-        ask_to_leave(world, member)
-        world.undo_after(SLOWLY * self.seconds, lambda: unschedule(world, member.hostname))
+        schedule_maintenance(world, member.hostname)
+        send_inverse_offer(world, member)
+        world.undo_after(
+            UNDO_DELAY_FACTOR * self.seconds, lambda: cancel_maintenance(world, member.hostname)
+        )
 
 
 @frozen(kw_only=True)
@@ -161,7 +170,7 @@ class RolloutUndone(Fault):
 # Enabling etcd's authentication is not a failure, but the scheduler could mistake it for one.
 
 
-SWITCHED_FOR = 10.0
+AUTH_DURATION_FACTOR = 10.0
 """These faults last this many times `seconds`, so that a mistaken reseed would have begun."""
 
 
@@ -179,10 +188,10 @@ class UsersSwitched(Fault):
         auth_enabled = any(
             process.raft.state.users for process in world.etcd.processes if process.ready
         )
-        world.operator.switch_users(not auth_enabled)
+        world.operator.set_auth_enabled(not auth_enabled)
         if not world.has_etcd_user:
-            seconds = SWITCHED_FOR * self.seconds
-            world.undo_after(seconds, lambda: world.operator.switch_users(False))
+            seconds = AUTH_DURATION_FACTOR * self.seconds
+            world.undo_after(seconds, lambda: world.operator.set_auth_enabled(False))
 
 
 @frozen(kw_only=True)
@@ -193,18 +202,18 @@ class NothingTold(Fault):
     group = "users"
 
     def available(self, world: World) -> bool:
-        return world.etcd.tells_everybody
+        return world.etcd.serves_pages_without_login
 
     def inject(self, world: World) -> None:
-        world.etcd.tells_everybody = False
+        world.etcd.serves_pages_without_login = False
 
         def undo() -> None:
-            world.etcd.tells_everybody = True
+            world.etcd.serves_pages_without_login = True
 
-        world.undo_after(SWITCHED_FOR * self.seconds, undo)
+        world.undo_after(AUTH_DURATION_FACTOR * self.seconds, undo)
 
 
-AWAY = 8.0
+OUTAGE_DURATION_FACTOR = 8.0
 """The outage lasts this many times `seconds`, so that the silent member can time out."""
 
 
@@ -220,7 +229,7 @@ class OutsiderAway(Fault):
     def inject(self, world: World) -> None:
         host = chosen(_powered_external_hosts(world), self.pick)
         host.power_off()
-        world.undo_after(AWAY * self.seconds, host.power_on)
+        world.undo_after(OUTAGE_DURATION_FACTOR * self.seconds, host.power_on)
 
 
 @frozen(kw_only=True)

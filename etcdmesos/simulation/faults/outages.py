@@ -8,21 +8,25 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.faults.base import Fault, at_order, chosen
-from etcdmesos.simulation.faults.majorities import hosts, kill_a_majority, long_enough
+from etcdmesos.simulation.faults.base import Fault, chosen, on_executor_command
+from etcdmesos.simulation.faults.majorities import (
+    hosts_with_executors,
+    kill_majority,
+    long_outage_seconds,
+)
 from etcdmesos.simulation.faults.masters import MasterAway
-from etcdmesos.simulation.faults.recoveries import kill_everybody
+from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.faults.schedulers import StoreAway
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-MINUTES = 200.0
+OUTAGE_SECONDS = 200.0
 """This is longer than the scheduler waits for a seed member to serve."""
-ORDER_ARRIVES = 0.1
-WRITES = 3
+COMMAND_DELIVERY_SECONDS = 0.1
+MISSED_WRITES = 3
 """How many writes, roughly, a member misses before the next machine fails."""
-BACKUP_TAKES = 15.0
+MAX_BACKUP_SECONDS = 15.0
 
 
 @frozen(kw_only=True)
@@ -52,15 +56,17 @@ class OutageWhileSeeding(Fault):
 
     def inject(self, world: World) -> None:
         if world.storage is not None and self.pick // 2 % 3 == 0:
-            kill_everybody(world, 0.0)
+            kill_all_containers(world, 0.0)
         else:
-            kill_a_majority(world, self.pick, 0.0)
+            kill_majority(world, self.pick, 0.0)
         begin = partial(_start_outage, world, self.pick, self.seconds)
-        at_order(world, orders.Seed, lambda _: world.clock.call_after(ORDER_ARRIVES, begin))
+        on_executor_command(
+            world, orders.Seed, lambda _: world.clock.call_after(COMMAND_DELIVERY_SECONDS, begin)
+        )
 
 
 def _start_outage(world: World, pick: int, seconds: float) -> None:
-    fault = (MasterAway, StoreAway)[pick % 2](pick=pick // 2, seconds=MINUTES + seconds)
+    fault = (MasterAway, StoreAway)[pick % 2](pick=pick // 2, seconds=OUTAGE_SECONDS + seconds)
     if not world.healed and fault.available(world):
         fault.inject(world)
 
@@ -73,12 +79,12 @@ class StaggeredPowerCut(Fault):
     group = "outages"
 
     def available(self, world: World) -> bool:
-        return len(hosts(world)) > 1
+        return len(hosts_with_executors(world)) > 1
 
     def inject(self, world: World) -> None:
         first, *others = _hosts_in_failure_order(world, self.pick)
-        gap = WRITES * world.options.write_pause
-        outage_seconds = long_enough(world, self.pick, self.seconds)
+        gap = MISSED_WRITES * world.options.write_pause
+        outage_seconds = long_outage_seconds(world, self.pick, self.seconds)
         first_returns_after = gap * len(others) + self.seconds
         _power_cut(world, first, 0.0, first_returns_after)
         for number, host in enumerate(others, 1):
@@ -98,12 +104,12 @@ class SurvivorOlderThanBackup(Fault):
     group = "outages"
 
     def available(self, world: World) -> bool:
-        return world.storage is not None and len(hosts(world)) > 2
+        return world.storage is not None and len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
         first, *others = _hosts_in_failure_order(world, self.pick)
-        lag_seconds = WRITES * world.options.write_pause
-        others_fail_after = lag_seconds + BACKUP_TAKES
+        lag_seconds = MISSED_WRITES * world.options.write_pause
+        others_fail_after = lag_seconds + MAX_BACKUP_SECONDS
         # Without the pause, the scheduler would replace the member that is behind.
         world.operator.pause(round(others_fail_after) + 1)
         world.clock.call_after(lag_seconds, world.operator.back_up)
@@ -118,8 +124,8 @@ class SurvivorOlderThanBackup(Fault):
 
 
 def _hosts_in_failure_order(world: World, pick: int) -> list[str]:
-    first = chosen(hosts(world), pick)
-    return [first, *(host for host in hosts(world) if host != first)]
+    first = chosen(hosts_with_executors(world), pick)
+    return [first, *(host for host in hosts_with_executors(world) if host != first)]
 
 
 def _power_cut(world: World, host: str, off_after: float, on_after: float) -> None:

@@ -13,7 +13,7 @@ from etcdmesos.simulation.faults.records import RecordRolledBack
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-LONG_ENOUGH = 120.0
+MIN_FAULT_SECONDS = 120.0
 """A fault must last this long to show that the proxy fails to serve during it."""
 
 
@@ -64,7 +64,7 @@ class ProxyRestartedWithoutRecord(Fault):
         earlier_record = chosen(world.records.history, self.pick // 2)
         world.records.restore(earlier_record if self.pick % 2 else None)
         world.proxy.kill()
-        world.undo_after(LONG_ENOUGH + self.seconds, world.operator.rebuild_when_asked)
+        world.undo_after(MIN_FAULT_SECONDS + self.seconds, world.operator.rebuild_when_asked)
 
 
 @frozen(kw_only=True)
@@ -85,7 +85,7 @@ class AdminPortBlocked(Fault):
             proxy.firewalls -= 1
 
         proxy.firewalls += 1
-        world.undo_after(LONG_ENOUGH + self.seconds, unblock)
+        world.undo_after(MIN_FAULT_SECONDS + self.seconds, unblock)
         majority_killed = MajorityKilled(pick=self.pick // 2, seconds=0.0)
         if self.pick % 2 and (backups := world.operator.restorable()):
             world.operator.restore(backups[-1].name, over_living=True)

@@ -60,7 +60,7 @@ class RecordLostInPowerCut(Fault):
 
 def _has_served(world: World) -> bool:
     """Return whether the cluster has ever served clients, and was not adopted."""
-    record = world.books.durable
+    record = world.ledger.saved_record
     return record is not None and record.served and world.outsiders is None
 
 
@@ -76,7 +76,7 @@ class FlagForgotten(Fault):
         return bool(world.settings.adopt) or world.settings.restore.source is not None
 
     def inject(self, world: World) -> None:
-        if world.books.durable is None:
+        if world.ledger.saved_record is None:
             world.when(Stored, 1 + self.pick % 3, lambda: self.inject(world))
             return
         if not self.available(world):

@@ -9,18 +9,35 @@ from attrs import frozen
 
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, SendMessage, VerifyBackup
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.faults.base import HITS, Fault, at_order, chosen, hit
-from etcdmesos.simulation.faults.majorities import hosts, kill_a_majority, long_enough, majority
-from etcdmesos.simulation.simulated.backups.storage import PARTY
+from etcdmesos.simulation.faults.base import (
+    FAILURES,
+    Fault,
+    cause_failure,
+    chosen,
+    on_executor_command,
+)
+from etcdmesos.simulation.faults.majorities import (
+    choose_majority,
+    hosts_with_executors,
+    kill_majority,
+    long_outage_seconds,
+)
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.statemachine.step import Command
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-A_MOMENT = 0.05
+SEND_SECONDS = 0.05
 """Seconds that a command needs to reach the master."""
-ORDERS = (orders.TakeSnapshot, orders.Hold, orders.MeasureCopy, orders.Seed, orders.Release)
+RESEED_COMMANDS = (
+    orders.TakeSnapshot,
+    orders.Hold,
+    orders.MeasureCopy,
+    orders.Seed,
+    orders.Release,
+)
 
 
 # Reseeds
@@ -38,15 +55,17 @@ class HitAtOrder(Fault):
         return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
-        kind = ORDERS[self.pick % len(ORDERS)]
+        kind = RESEED_COMMANDS[self.pick % len(RESEED_COMMANDS)]
         delay = self.pick // 5 % 8 / 10
-        failure = HITS[self.pick // 40 % len(HITS)]
-        kill_a_majority(world, self.pick, 0.0, leave=2)
+        failure = FAILURES[self.pick // 40 % len(FAILURES)]
+        kill_majority(world, self.pick, 0.0, leave=2)
 
         def schedule_failure(command: orders.Order) -> None:
-            world.clock.call_after(delay, hit, world, failure, command.task_id, self.seconds)
+            world.clock.call_after(
+                delay, cause_failure, world, failure, command.task_id, self.seconds
+            )
 
-        at_order(world, kind, schedule_failure)
+        on_executor_command(world, kind, schedule_failure)
 
 
 @frozen(kw_only=True)
@@ -57,12 +76,12 @@ class OldQuorumReturns(Fault):
     group = "quorum"
 
     def available(self, world: World) -> bool:
-        return world.scheduler.running and len(hosts(world)) > 2
+        return world.scheduler.running and len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
         network = world.network
-        isolated = majority(hosts(world), self.pick)
-        others = [endpoint for endpoint in network.parties if endpoint not in isolated]
+        isolated = choose_majority(hosts_with_executors(world), self.pick)
+        others = [endpoint for endpoint in network.endpoints if endpoint not in isolated]
         from_each_other = self.pick % 2 == 0
         links = [(host, other) for host in isolated for other in others]
         links += [(a, b) for a in isolated for b in isolated if a < b] if from_each_other else []
@@ -74,9 +93,9 @@ class OldQuorumReturns(Fault):
                 network.heal(*link)
 
         delay = self.pick // 8 % 20 / 10
-        kind = ORDERS[self.pick // 2 % 4]
-        at_order(world, kind, lambda _: world.clock.call_after(delay, undo))
-        world.undo_after(2 * long_enough(world, self.pick, self.seconds), undo)
+        kind = RESEED_COMMANDS[self.pick // 2 % 4]
+        on_executor_command(world, kind, lambda _: world.clock.call_after(delay, undo))
+        world.undo_after(2 * long_outage_seconds(world, self.pick, self.seconds), undo)
 
 
 @frozen(kw_only=True)
@@ -87,7 +106,7 @@ class OrdersLost(Fault):
     group = "quorum"
 
     def available(self, world: World) -> bool:
-        return world.mesos.registry.message_fate is None
+        return world.mesos.registry.message_delays is None
 
     def inject(self, world: World) -> None:
         random = world.random
@@ -103,9 +122,9 @@ class OrdersLost(Fault):
             return (0.0, random.uniform(0.0, 60.0)) if drawn < 0.75 else (0.0,)
 
         def undo() -> None:
-            registry.message_fate = None
+            registry.message_delays = None
 
-        registry.message_fate = fate
+        registry.message_delays = fate
         world.undo_after(self.seconds * 8, undo)
 
 
@@ -118,7 +137,7 @@ class OrderOvertaken(Fault):
 
     def available(self, world: World) -> bool:
         return (
-            world.mesos.registry.message_fate is None
+            world.mesos.registry.message_delays is None
             and world.scheduler.running
             and len(world.executors.running) > 2
         )
@@ -126,19 +145,19 @@ class OrderOvertaken(Fault):
     def inject(self, world: World) -> None:
         registry = world.mesos.registry
         delay = world.config.zk_session_timeout_seconds + 5.0 + self.pick % 30
-        kill_a_majority(world, self.pick, 0.0, leave=2)
+        kill_majority(world, self.pick, 0.0, leave=2)
 
         def kill_scheduler() -> None:
-            registry.message_fate = None
+            registry.message_delays = None
             world.scheduler.kill()
 
         def on_command(command: Command) -> bool:
             if world.healed:
                 return True
-            if not isinstance(command, SendMessage) or registry.message_fate is not None:
+            if not isinstance(command, SendMessage) or registry.message_delays is not None:
                 return False
-            registry.message_fate = lambda: (delay,)
-            world.clock.call_after(A_MOMENT, kill_scheduler)
+            registry.message_delays = lambda: (delay,)
+            world.clock.call_after(SEND_SECONDS, kill_scheduler)
             return True
 
         world.scheduler.watch(on_command)
@@ -180,7 +199,7 @@ class EverybodyKilled(Fault):
         return world.storage is not None and bool(world.executors.running)
 
     def inject(self, world: World) -> None:
-        kill_everybody(world, 0.0 if self.pick % 3 else min(self.seconds, 2.0))
+        kill_all_containers(world, 0.0 if self.pick % 3 else min(self.seconds, 2.0))
 
 
 @frozen(kw_only=True)
@@ -195,15 +214,17 @@ class HitDuringRestore(Fault):
         return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
-        failure = HITS[self.pick // 4 % len(HITS)]
+        failure = FAILURES[self.pick // 4 % len(FAILURES)]
         delay = self.pick // 24 % 16 / 16 * _MAX_DELAY_SECONDS
-        kill_everybody(world, 0.0)
+        kill_all_containers(world, 0.0)
 
         def schedule_failure(task_id: str) -> None:
             applicable_failure = failure if task_id else "scheduler"
-            world.clock.call_after(delay, hit, world, applicable_failure, task_id, self.seconds)
+            world.clock.call_after(
+                delay, cause_failure, world, applicable_failure, task_id, self.seconds
+            )
 
-        at_stage(world, self.pick % 4, schedule_failure)
+        on_restore_stage(world, self.pick % 4, schedule_failure)
 
 
 @frozen(kw_only=True)
@@ -218,10 +239,12 @@ class TargetFailsRestore(Fault):
         return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
-        kill_everybody(world, 0.0)
+        kill_all_containers(world, 0.0)
         disrupt = (self._break_target, self._cut_target, self._cut_agents)[self.pick // 4 % 3]
         delay = self.pick // 12 % 16 / 16 * _MAX_DELAY_SECONDS
-        at_stage(world, self.pick % 4, lambda _: world.clock.call_after(delay, disrupt, world))
+        on_restore_stage(
+            world, self.pick % 4, lambda _: world.clock.call_after(delay, disrupt, world)
+        )
 
     def _break_target(self, world: World) -> None:
         mode = _READ_FAILURE_MODES[self.pick // 192 % len(_READ_FAILURE_MODES)]
@@ -229,7 +252,7 @@ class TargetFailsRestore(Fault):
         world.undo_after(self.seconds * 2, lambda: setattr(world.storage, mode, False))
 
     def _cut_target(self, world: World) -> None:
-        self._cut(world, [(scheduler.host.name, PARTY) for scheduler in world.schedulers])
+        self._cut(world, [(scheduler.host.name, BACKUP_ENDPOINT) for scheduler in world.schedulers])
 
     def _cut_agents(self, world: World) -> None:
         schedulers = [scheduler.host.name for scheduler in world.schedulers]
@@ -263,8 +286,8 @@ class BackupRots(Fault):
         assert world.storage is not None
         count = 1 + (self.pick % 4 == 0)
         for manifest in world.operator.restorable()[-count:]:
-            world.storage.spoil(manifest.name, gone=self.pick % 3 == 0)
-            world.say(PARTY, f"{manifest.name} is damaged")
+            world.storage.damage_snapshot(manifest.name, gone=self.pick % 3 == 0)
+            world.say(BACKUP_ENDPOINT, f"{manifest.name} is damaged")
 
 
 @frozen(kw_only=True)
@@ -299,27 +322,29 @@ class OperatorSetsBack(Fault):
         backups = world.operator.restorable()
         world.operator.restore(chosen(backups, self.pick).name, over_living=True)
         kind = _ROLLBACK_COMMANDS[self.pick // 8 % len(_ROLLBACK_COMMANDS)]
-        failure = HITS[self.pick // 32 % len(HITS)]
+        failure = FAILURES[self.pick // 32 % len(FAILURES)]
         delay = self.pick // 192 % 8 / 10
 
         def schedule_failure(command: orders.Order) -> None:
-            world.clock.call_after(delay, hit, world, failure, command.task_id, self.seconds)
+            world.clock.call_after(
+                delay, cause_failure, world, failure, command.task_id, self.seconds
+            )
 
         if kind is not None:
-            at_order(world, kind, schedule_failure)
+            on_executor_command(world, kind, schedule_failure)
 
 
 _ROLLBACK_COMMANDS = (None, orders.Hold, orders.FetchBackup, orders.Seed)
 
 
-def kill_everybody(world: World, within: float) -> None:
+def kill_all_containers(world: World, within: float) -> None:
     """Kill all running containers, one by one, within `within` seconds."""
     running = list(world.executors.running)
     for number, executor in enumerate(running):
         world.clock.call_after(within * number / len(running), executor.kill)
 
 
-def at_stage(world: World, stage: int, callback: Callable[[str], object]) -> None:
+def on_restore_stage(world: World, stage: int, callback: Callable[[str], object]) -> None:
     """Call `callback` when a restore next reaches `stage`, unless all faults have stopped.
 
     The stages are: verify (0), publish (1), fetch (2) and restore (3).  The callback receives the
@@ -349,7 +374,7 @@ _RESTORE_STAGES: tuple[type, ...] = (CheckBackup, PublishSnapshot, orders.FetchB
 # Backups
 
 
-_BACKUP_FAILURES = tuple(failure for failure in HITS if failure != "disk")
+_BACKUP_FAILURES = tuple(failure for failure in FAILURES if failure != "disk")
 """A full disk is omitted, because a backup needs no space on the agent."""
 
 
@@ -360,7 +385,7 @@ class TargetMisbehaves(Fault):
 
     group = "backups"
 
-    WAYS = ("refusing", "stalled", "full", "cutting", "truncating", "mute")
+    FAILURE_MODES = ("refusing", "stalled", "full", "cutting", "truncating", "mute")
 
     def available(self, world: World) -> bool:
         return world.storage is not None and not getattr(world.storage, self._failure_mode)
@@ -373,7 +398,7 @@ class TargetMisbehaves(Fault):
 
     @property
     def _failure_mode(self) -> str:
-        return self.WAYS[self.pick % len(self.WAYS)]
+        return self.FAILURE_MODES[self.pick % len(self.FAILURE_MODES)]
 
 
 @frozen(kw_only=True)
@@ -392,11 +417,11 @@ class TargetOutOfReach(Fault):
         choices = (schedulers, world.mesos.agents, (*schedulers, *world.mesos.agents))
         isolated = choices[self.pick % len(choices)]
         for endpoint in isolated:
-            network.cut(endpoint, PARTY)
+            network.cut(endpoint, BACKUP_ENDPOINT)
 
         def undo() -> None:
             for endpoint in isolated:
-                network.heal(endpoint, PARTY)
+                network.heal(endpoint, BACKUP_ENDPOINT)
 
         world.undo_after(self.seconds * 4, undo)
 
@@ -418,7 +443,9 @@ class HitDuringBackup(Fault):
         failure = _BACKUP_FAILURES[self.pick // 48 % len(_BACKUP_FAILURES)]
 
         def schedule_failure(backup: orders.Order) -> None:
-            world.clock.call_after(delay, hit, world, failure, backup.task_id, self.seconds)
+            world.clock.call_after(
+                delay, cause_failure, world, failure, backup.task_id, self.seconds
+            )
 
         def kill_at_verification(command: Command) -> bool:
             if world.healed:
@@ -431,7 +458,7 @@ class HitDuringBackup(Fault):
         if during_verification:
             world.scheduler.watch(kill_at_verification)
         else:
-            at_order(world, orders.Backup, schedule_failure)
+            on_executor_command(world, orders.Backup, schedule_failure)
 
 
 @frozen(kw_only=True)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault
-from etcdmesos.simulation.faults.majorities import hosts, long_enough
+from etcdmesos.simulation.faults.majorities import hosts_with_executors, long_outage_seconds
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -24,10 +24,10 @@ class DisksMountedLate(Fault):
     group = "disasters"
 
     def available(self, world: World) -> bool:
-        return bool(hosts(world))
+        return bool(hosts_with_executors(world))
 
     def inject(self, world: World) -> None:
-        outage_seconds = long_enough(world, self.pick, self.seconds)
+        outage_seconds = long_outage_seconds(world, self.pick, self.seconds)
         for number, host in enumerate(_victims(world, self.pick)):
             boot_without_disk(world, host)
             restart = self.pick // 2 % 2 == 0
@@ -44,7 +44,7 @@ class DeclaredDeadReturn(Fault):
     group = "disasters"
 
     def available(self, world: World) -> bool:
-        return bool(hosts(world))
+        return bool(hosts_with_executors(world))
 
     def inject(self, world: World) -> None:
         detection_seconds = 6 * world.options.ping_timeout + 15.0
@@ -57,7 +57,7 @@ class DeclaredDeadReturn(Fault):
 
 def _victims(world: World, pick: int) -> list[str]:
     """Return the machines of all members.  An odd `pick` spares one, unless it is the only one."""
-    return hosts(world)[pick % 2 :] or hosts(world)
+    return hosts_with_executors(world)[pick % 2 :] or hosts_with_executors(world)
 
 
 def boot_without_disk(world: World, host: str) -> None:
@@ -69,6 +69,6 @@ def boot_without_disk(world: World, host: str) -> None:
 
 def mount(world: World, host: str, restart_agent: bool = False) -> None:
     """Make the hidden data of a machine visible again."""
-    world.observer.copies.mounted(world.hosts[host].disk.mount())
+    world.observer.copies.on_late_mount(world.hosts[host].disk.mount())
     if restart_agent:
         world.mesos.restart_agent(host)

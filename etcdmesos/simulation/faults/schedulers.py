@@ -239,13 +239,13 @@ class TakeoverContested(Fault):
 
         def contest(successor: SchedulerHost, other: SchedulerHost) -> None:
             for scheduler in world.schedulers:
-                scheduler.at_claim(None)
+                scheduler.before_next_epoch_claim(None)
             if world.healed:
                 return
             world.clock.call_after(0.0, self._freeze_successor, world, successor, other)
 
-        first.at_claim(lambda: contest(first, second))
-        second.at_claim(lambda: contest(second, first))
+        first.before_next_epoch_claim(lambda: contest(first, second))
+        second.before_next_epoch_claim(lambda: contest(second, first))
         world.scheduler.kill()
 
     def _freeze_successor(
@@ -278,8 +278,8 @@ class StoreAway(Fault):
         return world.zookeeper.available
 
     def inject(self, world: World) -> None:
-        world.zookeeper.go_away()
-        world.undo_after(self.seconds, world.zookeeper.come_back)
+        world.zookeeper.stop_servers()
+        world.undo_after(self.seconds, world.zookeeper.start_servers)
 
 
 @frozen(kw_only=True)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault
-from etcdmesos.simulation.faults.outages import MINUTES
+from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -23,7 +23,7 @@ class BareMountPoint(Fault):
     def available(self, world: World) -> bool:
         if world.options.backups_lost:
             return False  # the scheduler might never see this fault end
-        record = world.books.durable
+        record = world.ledger.saved_record
         storage = world.storage
         return storage is not None and not storage.bare and record is not None and record.served
 
@@ -31,6 +31,6 @@ class BareMountPoint(Fault):
         storage = world.storage
         assert storage is not None
         storage.bare = True
-        world.undo_after(MINUTES + self.seconds, lambda: setattr(storage, "bare", False))
+        world.undo_after(OUTAGE_SECONDS + self.seconds, lambda: setattr(storage, "bare", False))
         if self.pick % 2:
             world.restart_schedulers()

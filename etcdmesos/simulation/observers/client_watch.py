@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ClientWatch"]
 
-LOOKS_EVERY = 1.0
+POLL_SECONDS = 1.0
 
 
 class ClientWatch:
@@ -36,27 +36,27 @@ class ClientWatch:
         self._unchanged_since = 0.0
         self._commit_indexes: dict[int, int] = {}
         """The highest commit index of each cluster, by its ID."""
-        world.clock.call_after(LOOKS_EVERY, self._tick)
+        world.clock.call_after(POLL_SECONDS, self._tick)
 
     def _tick(self) -> None:
         """Report the status headline, whether clients can write, and for how long that has held."""
         world = self._world
         scheduler = self._world.scheduler
-        world.clock.call_after(LOOKS_EVERY, self._tick)
+        world.clock.call_after(POLL_SECONDS, self._tick)
         model = scheduler.model
         if model is None or scheduler.paused:
             self._conditions = None
             return
-        committing = [process for process in world.etcd.processes if self.commits(process)]
+        committing = [process for process in world.etcd.processes if self.can_commit(process)]
         writable = self._writable(committing)
         auth_enabled = any(
             process.serving_peers and process.raft.state.users for process in world.etcd.processes
         )
         can_probe = _knows_members(model) and (world.has_etcd_user or not auth_enabled)
         # A new term or process reveals an outage that began and ended between two polls.
-        quorums = [(leader.raft.term, self.voters(leader)) for leader in committing]
+        quorums = [(leader.raft.term, self.connected_voters(leader)) for leader in committing]
         # A new cluster has committed a write, even if it has failed again before this poll.
-        cluster_id = world.books.durable and world.books.durable.cluster_id
+        cluster_id = world.ledger.saved_record and world.ledger.saved_record.cluster_id
         conditions = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
         quorum_came_and_went = self._update_commit_indexes() and not committing
         if conditions != self._conditions or quorum_came_and_went:
@@ -67,7 +67,7 @@ class ClientWatch:
             lasted = world.clock.now - self._unchanged_since
             world.see(
                 HeadlineRead(
-                    said=headline,
+                    headline=headline,
                     writable=writable,
                     lasted=lasted,
                     can_probe=can_probe,
@@ -99,19 +99,19 @@ class ClientWatch:
 
     def _abandoned(self, leader: EtcdProcess) -> bool:
         """Return whether `leader` leads a former cluster or a failed seed, which get no clients."""
-        record = self._world.books.durable
+        record = self._world.ledger.saved_record
         if record is None or record.cluster_id in ("", hexadecimal(leader.cluster_id)):
             return False
         seed = seed_of(record)
         return seed is None or seed.name != leader.options.name
 
-    def commits(self, process: EtcdProcess) -> bool:
+    def can_commit(self, process: EtcdProcess) -> bool:
         """Return whether `process` is a leader that has a quorum."""
         if not process.serving_peers or process.paused or process.raft.leadership is None:
             return False
-        return has_quorum(len(self.voters(process)), len(process.raft.state.voters))
+        return has_quorum(len(self.connected_voters(process)), len(process.raft.state.voters))
 
-    def voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
+    def connected_voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
         """Return the running voters that the leader is connected to, including itself."""
         return [
             peer
@@ -125,7 +125,7 @@ class ClientWatch:
 
     def undisturbed(self, leader: EtcdProcess, *endpoints: str) -> bool:
         """Return whether no fault slows down the voters, the scheduler and these `endpoints`."""
-        quorum = self.voters(leader)
+        quorum = self.connected_voters(leader)
         fast = all(member.ready and not member.host.disk.impaired for member in quorum)
         return fast and self.links_work(quorum, *endpoints)
 

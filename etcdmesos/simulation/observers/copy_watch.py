@@ -27,7 +27,7 @@ from etcdmesos.simulation.engine.hosts import Host, OnDisk
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.observers.reach_watch import ReachWatch
 from etcdmesos.simulation.oracles.books import sandbox_of
-from etcdmesos.simulation.simulated.backups.storage import PARTY as BACKUPS
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT as BACKUPS
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.simulated.etcd.members import hexadecimal
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyWatch"]
 
-MOUNT_NOTICED_WITHIN = 30.0
+MOUNT_DETECTION_SECONDS = 30.0
 """Nothing announces a mount, so a scheduler may act on outdated information for this long."""
 
 
@@ -100,7 +100,7 @@ class CopyWatch:
 
     # What the product does
 
-    def stepped(self, fact: f.Stepped) -> None:
+    def on_scheduler_step(self, fact: f.Stepped) -> None:
         """Note the losses that a step accepts, its undo backup, and a newly announced cluster."""
         if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
             self._world.see(f.LossAccepted(request="uninstall"))
@@ -118,7 +118,7 @@ class CopyWatch:
             self._detect_announcement(fact)
         if fact.step.model.phase == "healthy":
             self._forgotten_since = math.inf
-            self.reach.recovered()
+            self.reach.on_cluster_healthy()
 
     def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
         """Note which data an accepted operator's request allows the product to lose."""
@@ -138,7 +138,7 @@ class CopyWatch:
             stored = [
                 _StoredData(host, path, data)
                 for host in self._world.hosts.all()
-                for path, data in host.disk.everything().items()
+                for path, data in host.disk.all_contents().items()
                 if isinstance(data, DataDirectory)
             ]
             # The request also covers the other data in the member's sandbox.
@@ -153,7 +153,7 @@ class CopyWatch:
                 # The scheduler can neither restart nor read an external member.
                 managed = copy.host.name in self._world.mesos.agents
                 if managed and isinstance(request, e.DeclareDeadAsked):
-                    self.reach.declared_dead(copy.host)
+                    self.reach.on_declared_dead(copy.host)
                 else:
                     folders.add(sandbox_of(copy.path))
             self._declared_gone |= {
@@ -176,13 +176,13 @@ class CopyWatch:
                 now = self._world.clock.now
                 self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
 
-    def released(self, command: Command) -> None:
+    def on_command_sent(self, command: Command) -> None:
         """Take a census at a seed command, and note released holds and launched tokens."""
         message = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
             census = self.census()
             if self._undo:
-                undo = self._world.observer.log.saved_with(self._undo)
+                undo = self._world.observer.log.keys_saved_with(self._undo)
                 census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
             logged = tuple(self._copies_with_change_log())
             self._census_by_seed[message.token] = evolve(census, copies=(*census.copies, *logged))
@@ -192,12 +192,12 @@ class CopyWatch:
                     executor.container.executor_id == message.task_id
                     and executor.core.model.record.held
                 ):
-                    self.reach.restarted(executor.container.host)
+                    self.reach.on_hold_released(executor.container.host)
         for task in command.tasks if isinstance(command, c.Launch) else ():
             if (token := MemberSpec.from_json(task.data).token) not in self._launched_tokens:
                 self._launched_tokens.append(token)
 
-    def obeyed(self, command: Command) -> None:
+    def on_master_call(self, command: Command) -> None:
         """Note the volumes and sandboxes that a scheduler gives up with this call to the master."""
         if isinstance(command, c.DestroyVolumes):
             self._released_volumes |= {volume_id(volume) for volume in command.volumes}
@@ -209,15 +209,15 @@ class CopyWatch:
                 container.sandbox for container in containers if container.executor_id == target
             }
 
-    def gave_up(self, sandbox: str) -> None:
+    def on_voluntary_exit(self, sandbox: str) -> None:
         """Note that an executor exits by itself, and not because its agent has shut it down."""
         self._released.add(sandbox)
 
-    def removes(self, path: str) -> None:
+    def before_executor_deletes(self, path: str) -> None:
         """Note that an executor is about to delete `path`."""
         self._released.add(path)
 
-    def restored(self, token: str, snapshot: Snapshot) -> None:
+    def on_snapshot_restored(self, token: str, snapshot: Snapshot) -> None:
         """Note whether the seed that an executor has restored comes from a backup."""
         storage = self._world.storage
         if storage is not None and storage.was_sent(snapshot):
@@ -225,7 +225,7 @@ class CopyWatch:
 
     # What happens to the data
 
-    def applied(self, process: EtcdProcess) -> None:
+    def on_entry_applied(self, process: EtcdProcess) -> None:
         """Report a new cluster when one of its members applies the first entry."""
         if process.directory is not None:
             self._created.setdefault(process.directory, self._world.clock.now)
@@ -252,26 +252,26 @@ class CopyWatch:
             )
         )
 
-    def copy_failed(self, data: OnDisk | None) -> None:
+    def on_copy_failed(self, data: OnDisk | None) -> None:
         """Note that a fault has prevented a snapshot of a stopped member's data."""
         if isinstance(data, DataDirectory):
             self._uncopyable.update(data.logged_keys())
 
-    def mounted(self, contents: list[OnDisk]) -> None:
+    def on_late_mount(self, contents: list[OnDisk]) -> None:
         """Note that a disk with these contents was mounted late."""
         for content in contents:
             if isinstance(content, DataDirectory):
-                self._unnoticed_until[content] = self._world.clock.now + MOUNT_NOTICED_WITHIN
+                self._unnoticed_until[content] = self._world.clock.now + MOUNT_DETECTION_SECONDS
 
-    def agent_gone(self, host: Host) -> None:
+    def on_agent_gone(self, host: Host) -> None:
         """Write off the data on a machine whose agent the operator has marked as gone."""
         self._declared_gone |= {stored.data for stored in self._on_disks() if stored.host is host}
 
-    def forgotten_since(self, time: float) -> None:
+    def on_record_rolled_back(self, time: float) -> None:
         """Note that a fault has rolled the record back to `time`."""
         self._forgotten_since = min(self._forgotten_since, time)
 
-    def deleted(self, host: Host, path: str, content: OnDisk) -> None:
+    def on_deleted(self, host: Host, path: str, content: OnDisk) -> None:
         """Report a deleted data directory if it was intact and the product caused its deletion."""
         if not isinstance(content, DataDirectory) or not self._intact(content):
             return
@@ -307,7 +307,7 @@ class CopyWatch:
 
     def census(self) -> f.Census:
         """Return the copies from which a new cluster could be made now."""
-        self.reach.look()
+        self.reach.poll()
         return f.Census(
             now=self._world.clock.now,
             copies=tuple(self._copies()),
@@ -361,7 +361,7 @@ class CopyWatch:
         held = any(
             folder == executor.container.sandbox for executor in self._world.executors.running
         )
-        return held and not self.reach.absence(stored.host.name).lasts
+        return held and not self.reach.absence(stored.host.name).ongoing
 
     def _intact(self, data: DataDirectory) -> bool:
         """Return whether the data counts as a copy.
@@ -376,7 +376,9 @@ class CopyWatch:
     def _in_use(self, data: DataDirectory) -> bool:
         """Return whether the data's member is still listed, in a cluster that was not replaced."""
         current = self._clusters[max(self._announced, 0) :]
-        return data.cluster_id in current and self._members.lists(data.cluster_id, data.member_id)
+        return data.cluster_id in current and self._members.is_listed(
+            data.cluster_id, data.member_id
+        )
 
     def _copies(self) -> Iterator[f.Copy]:
         return (copy for copy, _ in self._copies_by_cluster())
@@ -400,7 +402,7 @@ class CopyWatch:
         for copy, cluster in self._copies_by_cluster():
             keys = copy.keys
             if self._world.initial_settings.change_log_interval:
-                keys = log.extended(keys, hexadecimal(cluster), stored=True, in_memory=False)
+                keys = log.extend_keys(keys, hexadecimal(cluster), stored=True, in_memory=False)
             if not copy.destroyed:
                 yield evolve(copy, keys=keys)
 
@@ -414,14 +416,14 @@ class CopyWatch:
         log = self._world.observer.log
         target = self.reach.absence(BACKUPS)
         for copy, cluster in self._copies_by_cluster():
-            keys = log.extended(copy.keys, hexadecimal(cluster), stored=False)
+            keys = log.extend_keys(copy.keys, hexadecimal(cluster), stored=False)
             name = f"{copy.name} with the scheduler's change log"
             yield evolve(copy, name=name, keys=keys, member="")
             yield evolve(
                 copy,
                 name=f"{copy.name} with the stored change log",
-                keys=log.extended(copy.keys, hexadecimal(cluster), stored=True),
-                reachable=copy.reachable and not target.lasts,
+                keys=log.extend_keys(copy.keys, hexadecimal(cluster), stored=True),
+                reachable=copy.reachable and not target.ongoing,
                 away=max(copy.away, target.seconds),
                 member="",
             )
@@ -441,7 +443,7 @@ class CopyWatch:
         return f.Copy(
             name=name,
             keys=keys,
-            reachable=not absence.lasts,
+            reachable=not absence.ongoing,
             away=absence.seconds,
             longest_away=absence.longest,
         )

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.simulation.facts import DamageChanged
 from etcdmesos.simulation.faults.corruption import DataDiffers
-from etcdmesos.simulation.oracles.told import FRESH_INTERVALS
+from etcdmesos.simulation.oracles.knowledge import FRESH_INTERVALS
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.members import hexadecimal
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 __all__ = ["DamageWatch"]
 
-LOOKS_EVERY = 1.0
-RECOVERS_WITHIN = 30.0
+POLL_SECONDS = 1.0
+RECOVERY_SECONDS = 30.0
 """Seconds after a disturbance until the requests that it has hit have timed out."""
 
 
@@ -40,9 +40,9 @@ class DamageWatch:
         self._disturbed_at = 0.0
         if world.initial_settings.compare_interval and world.initial_settings.backups:
             world.network.on_change.append(self._note_disturbance)
-            world.clock.call_after(LOOKS_EVERY, self._tick)
+            world.clock.call_after(POLL_SECONDS, self._tick)
 
-    def look_at(self, process: EtcdProcess) -> None:
+    def update(self, process: EtcdProcess) -> None:
         """Report the cluster's damage if this member's wrong values or the voters have changed."""
         if not process.serving_peers or not (self._last_reported or process.raft.state.flips):
             return
@@ -62,7 +62,7 @@ class DamageWatch:
             self._last_reported[cluster] = fact
             self._world.see(fact)
 
-    def owner(self, snapshot: Snapshot) -> str:
+    def damaged_source(self, snapshot: Snapshot) -> str:
         """Return the ID of the snapshot's member if the snapshot has a wrong value, or ""."""
         return hexadecimal(snapshot.member_id) if snapshot.state.damage(snapshot.cluster_id) else ""
 
@@ -98,7 +98,7 @@ class DamageWatch:
             return False
         self._detect_disturbance()
         detection_delay = (
-            RECOVERS_WITHIN + FRESH_INTERVALS * self._world.initial_settings.probe_interval
+            RECOVERY_SECONDS + FRESH_INTERVALS * self._world.initial_settings.probe_interval
         )
         return self._disturbed_at + detection_delay <= time
 
@@ -116,7 +116,7 @@ class DamageWatch:
     # Disturbances
 
     def _tick(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._tick)
+        self._world.clock.call_after(POLL_SECONDS, self._tick)
         self._detect_disturbance()
 
     def _detect_disturbance(self) -> None:

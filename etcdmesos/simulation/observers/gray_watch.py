@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd import EtcdProcess
     from etcdmesos.simulation.world import World
 
-LOOKS_EVERY = 1.0
+POLL_SECONDS = 1.0
 
 
 class GrayWatch:
@@ -36,14 +36,14 @@ class GrayWatch:
         self._slow_disks = False
         self._voters: list[EtcdProcess] = []
         self._conditions: object = None
-        world.clock.call_after(LOOKS_EVERY, self._tick)
+        world.clock.call_after(POLL_SECONDS, self._tick)
 
     def _tick(self) -> None:
         """Measure the voters, and report those that lag while the scheduler calls them serving."""
         world = self._world
         scheduler = world.scheduler
-        world.clock.call_after(LOOKS_EVERY, self._tick)
-        leaders = list(filter(world.observer.clients.commits, world.etcd.processes))
+        world.clock.call_after(POLL_SECONDS, self._tick)
+        leaders = list(filter(world.observer.clients.can_commit, world.etcd.processes))
         voters = self._visible_voters(leaders[0]) if len(leaders) == 1 else []
         conditions = (scheduler.process, voters, [leader.raft.term for leader in leaders])
         if conditions != self._conditions:
@@ -66,7 +66,7 @@ class GrayWatch:
         scheduler = world.scheduler
         if scheduler.model is None or scheduler.paused or not scheduler.model.may_change_record:
             return []
-        voters = world.observer.clients.voters(leader)
+        voters = world.observer.clients.connected_voters(leader)
         ready = all(voter.ready for voter in voters)
         return voters if ready and world.observer.clients.links_work(voters) else []
 
@@ -78,7 +78,7 @@ class GrayWatch:
             if host.starved or host.disk.impaired or process.paused:
                 self._fast_for[process.options.name] = 0.0
             elif not scheduler.paused and host.network.connected(host.name, scheduler.host.name):
-                self._fast_for[process.options.name] += LOOKS_EVERY
+                self._fast_for[process.options.name] += POLL_SECONDS
 
     def _measure_progress(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
         """Find the voters that are behind, while a quorum with good disks commits without them."""
@@ -97,8 +97,8 @@ class GrayWatch:
     def _hides_status(self, leader: EtcdProcess) -> bool:
         """Return whether the scheduler lacks the user that it needs to read the commit index."""
         world = self._world
-        may_read = world.has_etcd_user or world.etcd.tells_everybody
-        guarded = world.etcd.version_of(leader).guards_its_status
+        may_read = world.has_etcd_user or world.etcd.serves_pages_without_login
+        guarded = world.etcd.version_of(leader).status_needs_login
         return bool(leader.raft.state.users) and guarded and not may_read
 
     def _measure_disks(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
@@ -110,7 +110,7 @@ class GrayWatch:
             for voter in voters
         )
         intact = alike and delay < math.inf and len(voters) == len(leader.raft.state.voters)
-        self._intact_for = self._intact_for + LOOKS_EVERY if intact else 0.0
+        self._intact_for = self._intact_for + POLL_SECONDS if intact else 0.0
         self._slow_disks = delay > 0.0
 
     def _stuck_for(self) -> dict[str, float]:
@@ -121,7 +121,7 @@ class GrayWatch:
             if voter.running and voter.raft.state.applied == applied
         }
 
-    def stepped(self, fact: f.Stepped) -> None:
+    def on_scheduler_step(self, fact: f.Stepped) -> None:
         """Show the decisions of one step to the oracles."""
         world = self._world
         if fact.step.model.record.epoch != fact.before.record.epoch:

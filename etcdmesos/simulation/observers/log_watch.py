@@ -18,7 +18,7 @@ from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation import facts as f
-from etcdmesos.simulation.simulated.backups.segments import Filed, keys_in
+from etcdmesos.simulation.simulated.backups.segments import StoredSegment, keys_by_revision
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START, Storage
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
@@ -31,18 +31,18 @@ if TYPE_CHECKING:
 
 __all__ = ["LogWatch"]
 
-LAGS_AFTER = 1.0
+MAX_LAG_SECONDS = 1.0
 """A watched member lags if it lacks a write this long after the commit."""
 
 
-def continued(revision: int, segments: Iterable[Segment], cluster: str) -> dict[int, str]:
+def writes_following(revision: int, segments: Iterable[Segment], cluster: str) -> dict[int, str]:
     """Return the cluster's keys in `segments` that follow `revision` without a gap, by revision."""
     relevant = (
         segment
         for segment in segments
         if segment.cluster_id == cluster and segment.extent.last > revision
     )
-    logged = keys_in(write for segment in relevant for write in segment.revisions)
+    logged = keys_by_revision(write for segment in relevant for write in segment.revisions)
     following = {}
     while (revision := revision + 1) in logged:
         following[revision] = logged[revision]
@@ -81,7 +81,7 @@ class LogWatch:
 
     # What members and watches do
 
-    def applied(self, process: EtcdProcess, entry: Entry) -> None:
+    def on_entry_applied(self, process: EtcdProcess, entry: Entry) -> None:
         """Add an applied raft entry to the cluster's history, and notify the watches."""
         if not self._world.initial_settings.change_log_interval:
             return
@@ -98,20 +98,20 @@ class LogWatch:
             history[state.keys[key]] = key
             self._committed_at.setdefault(key, self._world.clock.now)
         elif entry.kind in (Kind.USERS, Kind.PASSWORD):
-            self.disturbed()
+            self.note_disturbance()
         for watch in self.watches:
             watch.applied(process)
 
-    def watched(self, process: EtcdProcess) -> None:
+    def on_watch_response(self, process: EtcdProcess) -> None:
         """Note the committed writes that a watched member still lacks when it responds."""
         revision = process.raft.state.revision
         history = self._history[hexadecimal(process.cluster_id)]
-        cutoff = self._world.clock.now - LAGS_AFTER
+        cutoff = self._world.clock.now - MAX_LAG_SECONDS
         while (revision := revision + 1) in history:
             if self._committed_at.get(history[revision], math.inf) < cutoff:
                 self._late.add(history[revision])
 
-    def delivered(self, keys: Iterable[str]) -> None:
+    def on_delivered(self, keys: Iterable[str]) -> None:
         """Note that a watch delivers these writes to the scheduler."""
         for key in keys:
             self._delivered[key] = self._world.clock.now
@@ -124,12 +124,12 @@ class LogWatch:
         unstored = self._only_in_memory
         return {k: at for k, at in self._delivered.items() if unstored.get(k, active) == active}
 
-    def suspected(self, parts: Iterable[SuspectLog]) -> None:
+    def on_suspect_logs(self, parts: Iterable[SuspectLog]) -> None:
         """Note the parts of the log that a scheduler no longer trusts.
 
         That excuses their writes only in a cluster where a member has really been damaged.
         """
-        damaged = self._world.books.damage.present
+        damaged = self._world.ledger.damage.present
         self._suspect = [part for part in parts if part.cluster_id in damaged]
         for part in self._suspect:
             stored = (file.segment for file in self._storage.segments.stored())
@@ -146,7 +146,7 @@ class LogWatch:
     def _is_suspect(self, segment: Segment) -> bool:
         return any(part.covers(segment.cluster_id, segment.extent) for part in self._suspect)
 
-    def disturbed(self) -> None:
+    def note_disturbance(self) -> None:
         """Note that the follower has a reason to store a segment early, or to request a backup."""
         self._disturbed_at = self._world.clock.now
 
@@ -155,18 +155,18 @@ class LogWatch:
         faults = sum(self._world.faults_injected.values())
         if faults != self._faults:
             self._faults = faults
-            self.disturbed()
+            self.note_disturbance()
         return self._disturbed_at
 
     # What happens at the target
 
-    def segment_stored(self, stored: Filed) -> None:
+    def on_segment_stored(self, stored: StoredSegment) -> None:
         """Report a stored segment, with what its cluster really committed at those revisions."""
         backup = stored.folder.removesuffix(LOG_SUFFIX)
         segment = stored.segment
         manifest = next((m for m in self._storage.manifests() if m.name == backup), None)
         history = self._history[segment.cluster_id]
-        written = keys_in(segment.revisions)
+        written = keys_by_revision(segment.revisions)
         self._arrived.append(segment)
         for key in written.values():
             self._only_in_memory.pop(key, None)
@@ -184,7 +184,7 @@ class LogWatch:
             )
         )
 
-    def folder_removed(self, folder: str) -> None:
+    def before_folder_removed(self, folder: str) -> None:
         """Report the keys that become unrestorable when the product deletes this folder."""
         stored = self._storage.segments.stored()
         remaining = [file for file in stored if file.folder != folder]
@@ -193,8 +193,8 @@ class LogWatch:
 
     def _newest_backup(self) -> tuple[Manifest, Snapshot] | None:
         """Return the newest cluster's backup with the highest revision, even if it is damaged."""
-        backups = self._storage.counted()
-        position = self._world.books.data.position
+        backups = self._storage.committed_backups()
+        position = self._world.ledger.data.position
         candidates = [
             (manifest, snapshot)
             for manifest, snapshot in backups
@@ -206,21 +206,23 @@ class LogWatch:
             default=None,
         )
 
-    def _restorable_keys(self, files: Iterable[Filed]) -> set[str]:
+    def _restorable_keys(self, files: Iterable[StoredSegment]) -> set[str]:
         """Return the keys in the newest backup, and in the segment `files` that continue it."""
         if (newest := self._newest_backup()) is None:
             return set()
         manifest, snapshot = newest
-        logged = continued(snapshot.revision, (file.segment for file in files), manifest.cluster_id)
+        logged = writes_following(
+            snapshot.revision, (file.segment for file in files), manifest.cluster_id
+        )
         return {*snapshot.state.keys, *logged.values()}
 
     def _readable_segments(self) -> list[Segment]:
         """Return the intact, trusted segments that belong to intact, verified backups."""
-        folders = {backup.name + LOG_SUFFIX for backup in self._storage.sound_ones()}
-        sound = (file.segment for file in self._storage.segments.sound() if file.folder in folders)
+        folders = {backup.name + LOG_SUFFIX for backup in self._storage.intact_backups()}
+        sound = (file.segment for file in self._storage.segments.intact() if file.folder in folders)
         return [segment for segment in sound if not self._is_suspect(segment)]
 
-    def extended(
+    def extend_keys(
         self, keys: frozenset[str], cluster: str, *, stored: bool, in_memory: bool = True
     ) -> frozenset[str]:
         """Return a copy's `keys` with the writes that follow them in the cluster's change log.
@@ -233,21 +235,21 @@ class LogWatch:
         segments = [*(self._readable_segments() if stored else ()), *([recent] if recent else ())]
         revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)
         revision = max(revision, self._first_revision.get(cluster, 0))
-        return keys.union(continued(revision, segments, cluster).values())
+        return keys.union(writes_following(revision, segments, cluster).values())
 
-    def saved_with(self, backup: str) -> frozenset[str]:
+    def keys_saved_with(self, backup: str) -> frozenset[str]:
         """Return the keys that were stored in `backup` and in the log that continues it, even if a
         fault has damaged them since."""
-        for manifest, snapshot in self._storage.counted():
+        for manifest, snapshot in self._storage.committed_backups():
             if manifest.name == backup:
                 segments = () if manifest.leftover else self._arrived
-                logged = continued(snapshot.revision, segments, manifest.cluster_id)
+                logged = writes_following(snapshot.revision, segments, manifest.cluster_id)
                 return frozenset({*snapshot.state.keys, *logged.values()})
         return frozenset()
 
     # Restores from the log
 
-    def checked(
+    def on_backup_checked(
         self, command: CheckBackup, answer: BackupChecked | BackupDamaged, built: Snapshot | None
     ) -> None:
         """Report the snapshot that a scheduler or an operator has chosen for a restore.
@@ -261,14 +263,14 @@ class LogWatch:
         point = answer.point
         source = command.source
         base, base_snapshot = next(
-            pair for pair in self._storage.counted() if pair[0].name == point.name
+            pair for pair in self._storage.committed_backups() if pair[0].name == point.name
         )
         snapshot = built or base_snapshot
         history = self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
         to_the_end = source.at == END or (source.at is None and source.newest and command.with_log)
         self._world.see(
-            f.MomentBuilt(
+            f.SnapshotBuilt(
                 backup=base.name,
                 cluster=base.cluster_id,
                 sha256=snapshot.sha256,
@@ -282,15 +284,17 @@ class LogWatch:
                 delivered_at=self._known_delivery_times(),
                 closed=point.closed,
                 late=frozenset(self._late),
-                logged=continued(base_snapshot.revision, self._readable_segments(), base.cluster_id)
+                logged=writes_following(
+                    base_snapshot.revision, self._readable_segments(), base.cluster_id
+                )
                 if to_the_end and not base.leftover
                 else {},
             )
         )
 
-    def newest_wanted(self, at: Moment | None) -> CheckBackup:
+    def latest_backup_check(self, at: Moment | None) -> CheckBackup:
         """Return the command that finds the backup for `backup fetch latest`, with optional -at."""
-        record = self._world.books.durable
+        record = self._world.ledger.saved_record
         origin = origin_of(record.framework_id) if record is not None else ""
         has_own_backups = any(
             origin_in(backup.name) == origin for backup in self._storage.manifests()

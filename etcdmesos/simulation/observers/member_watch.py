@@ -13,7 +13,7 @@ from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.seed_index import highest_possible_start
 from etcdmesos.simulation import facts as f
-from etcdmesos.simulation.oracles.told import readdressed_members
+from etcdmesos.simulation.oracles.knowledge import readdressed_members
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry
 from etcdmesos.simulation.simulated.etcd.members import READY_PERCENT, Member, hexadecimal
@@ -40,7 +40,7 @@ class MemberWatch:
         self._clusters: dict[int, _Cluster] = {}
         self._caught_up: set[int] = set()
 
-    def applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
+    def on_entry_applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
         """Report a membership change when the first member applies it, and a learner's progress."""
         state = process.raft.state
         if process.member_id in state.learners:
@@ -99,7 +99,7 @@ class MemberWatch:
             )
         )
 
-    def lists(self, cluster_id: int, member_id: int) -> bool:
+    def is_listed(self, cluster_id: int, member_id: int) -> bool:
         """Return whether the member is on that cluster's list."""
         return cluster_id in self._clusters and member_id in self._clusters[cluster_id].members
 
@@ -153,7 +153,7 @@ class MemberWatch:
 
     def _external_member_starts(self, name: str) -> bool:
         external = self._world.outsiders
-        return external is not None and external.starts(name)
+        return external is not None and external.can_start(name)
 
     def _running_members(self, record: Record) -> list[EtcdProcess]:
         running = (p for p in self._world.etcd.processes if p.serving_peers)

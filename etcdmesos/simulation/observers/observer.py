@@ -34,8 +34,8 @@ from etcdmesos.simulation.observers.log_watch import LogWatch
 from etcdmesos.simulation.observers.member_watch import MemberWatch
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.oracles.books import sandbox_of
-from etcdmesos.simulation.simulated.backups.segments import Filed
-from etcdmesos.simulation.simulated.backups.storage import Taken
+from etcdmesos.simulation.simulated.backups.segments import StoredSegment
+from etcdmesos.simulation.simulated.backups.storage import UploadedSnapshot
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Observer", "WatchedExecutor"]
 
-REMOVED = "permanently removed"
+REMOVED_LOG_TEXT = "permanently removed"
 
 
 @define
@@ -109,26 +109,26 @@ class Observer:
 
     # The record
 
-    def stored(self, process: int, data: bytes | None) -> None:
+    def on_record_saved(self, process: int, data: bytes | None) -> None:
         """Report a saved record, or its deletion if `data` is None."""
         if data is None:
             self._world.see(f.Erased(process=process))
         else:
             record = decode(data)
             self._world.see(f.Stored(process=process, record=record))
-            self.log.suspected(record.suspect_logs)
+            self.log.on_suspect_logs(record.suspect_logs)
 
-    def record_replaced(self, data: bytes | None, saved_at: float) -> None:
+    def on_record_replaced(self, data: bytes | None, saved_at: float) -> None:
         """Report that a fault has rolled the record back to `saved_at`, or deleted it."""
-        self.copies.forgotten_since(saved_at)
+        self.copies.on_record_rolled_back(saved_at)
         self._world.see(f.RecordReplaced(record=None if data is None else decode(data)))
 
     # The Mesos master
 
-    def obeyed(self, call: Call) -> None:
+    def on_master_call(self, call: Call) -> None:
         """Report that the master executes a scheduler's call."""
-        self.copies.obeyed(call.command)
-        self._world.see(f.Obeyed(framework_id=call.framework_id, command=call.command))
+        self.copies.on_master_call(call.command)
+        self._world.see(f.MasterCallExecuted(framework_id=call.framework_id, command=call.command))
 
     # Executors
 
@@ -164,7 +164,7 @@ class Observer:
             if isinstance(event, KillAsked):
                 self._world.see(f.EndedByKill(executor=task_id))
             elif not isinstance(event, ShutdownAsked) and not step.model.link.rejected:
-                self.copies.gave_up(before.settings.sandbox)
+                self.copies.on_voluntary_exit(before.settings.sandbox)
         for command in step.commands:
             if isinstance(command, StartEtcd):
                 view.held = step.model.record.held is not None
@@ -189,7 +189,7 @@ class Observer:
         command = orders.decode(event.data)
         if isinstance(command, orders.Order) and command.task_id == task_id:
             self._world.see(
-                f.OrderHeard(
+                f.ExecutorCommandReceived(
                     executor=task_id,
                     epoch=command.epoch,
                     epoch_seen=before.record.epoch,
@@ -200,45 +200,45 @@ class Observer:
 
     # The backup target
 
-    def backup_counts(self, manifest: Manifest, taken: Taken | None) -> None:
+    def on_backup_completed(self, manifest: Manifest, taken: UploadedSnapshot | None) -> None:
         """Report that a manifest was written.  `taken` is None if the snapshot is not intact."""
         self._world.say("backups", f"{manifest.name} is verified")
         self._world.see(
-            f.BackupCounts(
+            f.BackupCompleted(
                 manifest=manifest,
                 sound=taken is not None,
                 revision=taken.snapshot.revision if taken is not None else 0,
                 learner=taken is not None and taken.learner,
-                damaged=self.damage.owner(taken.snapshot) if taken is not None else "",
+                damaged=self.damage.damaged_source(taken.snapshot) if taken is not None else "",
                 comparable=taken is not None and self.damage.comparable_since(taken.at),
                 now=self._world.clock.now,
                 calm_since=self.log.calm_since(),
             )
         )
 
-    def backup_found(self, manifest: Manifest) -> None:
+    def on_backup_found(self, manifest: Manifest) -> None:
         """Report a backup that was at the target before the world started."""
         self._world.see(f.BackupFound(manifest=manifest))
 
-    def backup_removed(self, removed: f.BackupRemoved) -> None:
+    def on_backup_removed(self, removed: f.BackupRemoved) -> None:
         """Report that a backup or an unfinished upload was deleted."""
         outcome = "abandoned" if removed.abandoned else "deleted"
         self._world.say("backups", f"{removed.name} is {outcome}")
         self._world.see(removed)
 
-    def segment_stored(self, filed: Filed) -> None:
+    def on_segment_stored(self, filed: StoredSegment) -> None:
         """Report that a complete change log segment has arrived at the target."""
-        self.log.segment_stored(filed)
+        self.log.on_segment_stored(filed)
 
-    def folder_removed(self, folder: str) -> None:
+    def before_folder_removed(self, folder: str) -> None:
         """Report that a folder of segments is about to be deleted."""
-        self.log.folder_removed(folder)
+        self.log.before_folder_removed(folder)
 
     # etcd
 
     def _on_etcd_event(self, process: EtcdProcess, message: str) -> None:
         self._world.say(process.options.name, message)
-        self.damage.look_at(process)
+        self.damage.update(process)
         if self._is_external(process):
             return  # external members have no executor
         if message == "started":
@@ -254,8 +254,8 @@ class Observer:
         content = process.host.disk.read(process.options.data_directory)
         data = content if isinstance(content, DataDirectory) and not content.empty else None
         path = process.options.data_directory
-        directory = f"{process.host.name}:{process.host.disk.real(path)}"
-        on_volume = process.host.disk.real(path) != path
+        directory = f"{process.host.name}:{process.host.disk.resolve(path)}"
+        on_volume = process.host.disk.resolve(path) != path
         restarted = view.started
         view.started = True
         self._newest_generation = max(self._newest_generation, spec.generation)
@@ -283,14 +283,14 @@ class Observer:
     def _on_entry_applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
         """Pass an applied raft entry to the watches, and report commits by an older cluster."""
         token = self._token_of(process)
-        self.copies.applied(process)
-        self.log.applied(process, entry)
+        self.copies.on_entry_applied(process)
+        self.log.on_entry_applied(process, entry)
         if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._committed_writes:
             cluster = hexadecimal(process.cluster_id)
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
             self._committed_writes[key] = write
-        self._members.applied(process, index, entry)
-        self.damage.look_at(process)
+        self._members.on_entry_applied(process, index, entry)
+        self.damage.update(process)
         is_leader = process.raft.leadership is not None
         if (
             is_leader
@@ -308,35 +308,35 @@ class Observer:
 
         An external member was started with a foreign token, so the record supplies it.
         """
-        record = self._world.books.durable
+        record = self._world.ledger.saved_record
         if record is not None and self._is_external(process):
             return record.cluster_token_for(max(record.generation, 1))
         return self._tokens.setdefault(process.cluster_id, process.options.token)
 
-    def acknowledged(self, key: str, revision: int) -> None:
+    def on_write_acknowledged(self, key: str, revision: int) -> None:
         """Report that etcd has acknowledged a client's write."""
         self._world.see(
             evolve(self._committed_writes[key], revision=revision, at=self._world.clock.now)
         )
 
-    def moved(self, host: Host, source: str, target: str) -> None:
+    def on_data_moved(self, host: Host, source: str, target: str) -> None:
         """Report that an executor has renamed a data directory."""
         data = host.disk.read(target)
         assert isinstance(data, DataDirectory)
         self._world.say(host.name, f"{source} is now {target}")
         self._world.see(
-            f.DataMoved(host=host.name, source=source, target=target, content=contents(data))
+            f.DataMoved(host=host.name, source=source, target=target, content=fingerprint(data))
         )
 
-    def collected(self, host: Host, sandbox: str) -> None:
+    def on_sandbox_deleted(self, host: Host, sandbox: str) -> None:
         """Report that an agent has deleted a sandbox."""
         self._world.see(f.SandboxCollected(path=f"{host.name}:{sandbox}"))
 
-    def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
+    def on_snapshot_restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
         """Report that an executor has restored a snapshot."""
         members = initial_members(f"{command.name}={command.peer_url}", command.token)
         self._tokens[cluster_id(members)] = command.token
-        self.copies.restored(command.token, snapshot)
+        self.copies.on_snapshot_restored(command.token, snapshot)
         self._world.see(
             f.DataRestored(
                 path=path,
@@ -349,23 +349,23 @@ class Observer:
             )
         )
 
-    def removed(self, host: Host, path: str) -> None:
+    def on_data_removed(self, host: Host, path: str) -> None:
         """Report that an executor is deleting `path`."""
-        self.copies.removes(path)
+        self.copies.before_executor_deletes(path)
         self._world.see(f.DataRemoved(path=f"{host.name}:{path}"))
 
-    def copy_failed(self, host: Host, path: str) -> None:
+    def on_copy_failed(self, host: Host, path: str) -> None:
         """Note that a fault has kept an executor from copying a data directory."""
-        self.copies.copy_failed(host.disk.read(path))
+        self.copies.on_copy_failed(host.disk.read(path))
 
-    def forced(self, host: Host, path: str, *, own: bool) -> None:
+    def on_cluster_forced(self, host: Host, path: str, *, own: bool) -> None:
         """Report a run of `--force-new-cluster` on a copy of the data, or on the `own` data."""
         self._world.say(host.name, f"runs {'' if own else 'a copy of '}{path} as a new cluster")
         self._world.see(f.ClusterForced(path=f"{host.name}:{path}", own=own))
 
     def _on_etcd_exited(self, process: EtcdProcess) -> None:
         view = self._executor_of(process)
-        removed = REMOVED in process.log[-1]
+        removed = REMOVED_LOG_TEXT in process.log[-1]
         view.removed |= removed
         self._world.see(f.EtcdEnded(executor=view.task_id, removed=removed))
 
@@ -376,7 +376,7 @@ class Observer:
         raise AssertionError(f"{process!r} has no known owner")
 
     def _on_leader_elected(self, process: EtcdProcess) -> None:
-        if self._world.books.acknowledged:
+        if self._world.ledger.acknowledged:
             token = self._token_of(process)
             cluster = hexadecimal(process.cluster_id)
             self._world.see(
@@ -388,11 +388,11 @@ class Observer:
     def uninstalled(self) -> f.Uninstalled:
         """Return what is left of the cluster after an uninstall."""
         mesos = self._world.mesos
-        record = self._world.books.durable
-        offered = {name: disk for name, disk in mesos.disks.items() if not disk.exit_unheard}
+        record = self._world.ledger.saved_record
+        offered = {name: disk for name, disk in mesos.disks.items() if not disk.has_unreported_exit}
         return f.Uninstalled(
-            on_record=record is not None,
-            alive=frozenset(e.first.id for e in mesos.executors()),
+            record_exists=record is not None,
+            alive=frozenset(e.first_task.id for e in mesos.executors()),
             reserved=tuple(name for name, disk in offered.items() if self._must_free(disk.total)),
         )
 
@@ -400,7 +400,7 @@ class Observer:
         """Return whether anything is reserved, except for a framework whose record was lost."""
         reserved = render(total - total.unreserved)
         claims = (claim_of(Resource.from_json(resource)) for resource in reserved)
-        lost = self._world.books.other_frameworks
+        lost = self._world.ledger.other_frameworks
         return any(claim is None or claim.framework_id not in lost for claim in claims)
 
     def data_at_rest(self) -> f.DataAtRest:
@@ -411,8 +411,8 @@ class Observer:
     def settled(self) -> f.Settled:
         """Return the world's current state, for the oracles that check the end of a run."""
         world = self._world
-        alive = {e.first.id for e in world.mesos.executors()}
-        record = world.books.durable
+        alive = {e.first_task.id for e in world.mesos.executors()}
+        record = world.ledger.saved_record
         listed = self._members.listed(record)
         lost_majority = self._members.lost_majority(record, alive, self._members_with_data(record))
         return f.Settled(
@@ -457,7 +457,7 @@ class Observer:
             if member.sandbox
             and member.tasks
             and find_data(
-                self._world.hosts[self._world.network.party_at(member.host)].disk,
+                self._world.hosts[self._world.network.endpoint_at(member.host)].disk,
                 OwnData(sandbox=member.sandbox, member_id=member.id),
                 f"data/{member.name}",
             )
@@ -475,7 +475,7 @@ class Observer:
     def _data_fingerprints(self) -> dict[str, object]:
         """Return a fingerprint of every data directory that is not empty, by "host:path"."""
         return {
-            f"{host.name}:{path}": contents(data)
+            f"{host.name}:{path}": fingerprint(data)
             for host in self._world.hosts.all()
             for path in host.disk.paths
             if isinstance(data := host.disk.read(path), DataDirectory) and not data.empty
@@ -497,7 +497,7 @@ class Observer:
 
     def _keys_served(self, record: Record | None) -> frozenset[str] | None:
         """Return the keys that the recorded cluster's leader has applied, or None without one."""
-        ledger = self._world.books
+        ledger = self._world.ledger
         token = (
             record.cluster_token_for(ledger.first_generation(record.generation)) if record else ""
         )
@@ -539,7 +539,7 @@ def _can_be_seed(data: DataDirectory) -> bool:
     return not data.empty and not data.damaged and data.member_id in data.state().voters
 
 
-def contents(data: DataDirectory) -> object:
+def fingerprint(data: DataDirectory) -> object:
     """Return a value that is equal only for data directories with the same contents."""
     log = data.log
     return (

@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING
 
 from attrs import define
 
-from etcdmesos.simulation.simulated.backups.storage import PARTY as BACKUPS
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT as BACKUPS
 from etcdmesos.simulation.simulated.mesos.master import MASTER
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.engine.hosts import Host
     from etcdmesos.simulation.world import World
 
-__all__ = ["LOOKS_EVERY", "Absence", "ReachWatch"]
+__all__ = ["POLL_SECONDS", "Absence", "ReachWatch"]
 
-LOOKS_EVERY = 1.0
-NOTICED_WITHIN = 10.0
+POLL_SECONDS = 1.0
+DETECTION_SECONDS = 10.0
 """Seconds that a scheduler may take to notice that something is back, and to change its plan."""
 
 
@@ -33,8 +33,8 @@ class Absence:
 
     began: float = -math.inf
     ended: float = -math.inf
-    lasts: bool = False
-    noticed: float = NOTICED_WITHIN
+    ongoing: bool = False
+    visibly_back_for: float = DETECTION_SECONDS
     """The seconds for which a scheduler could have seen that the outage has ended."""
     longest: float = 0.0
     """The longest outage so far, in seconds."""
@@ -44,25 +44,25 @@ class Absence:
 
         `watched` is the number of seconds since the last poll, or 0 if no scheduler can act.
         """
-        self.lasts = absent
+        self.ongoing = absent
         if not absent:
-            self.noticed += watched
+            self.visibly_back_for += watched
             return
         if self.over:
             self.began = now
         self.ended = now
-        self.noticed = 0.0
+        self.visibly_back_for = 0.0
         self.longest = max(self.longest, self.seconds)
 
     @property
     def over(self) -> bool:
         """Return whether a scheduler has had time to notice the return."""
-        return self.noticed >= NOTICED_WITHIN
+        return self.visibly_back_for >= DETECTION_SECONDS
 
     @property
     def seconds(self) -> float:
         """Return an upper bound on the outage's duration, or 0 once it is over."""
-        return 0.0 if self.over else self.ended - self.began + 2 * LOOKS_EVERY
+        return 0.0 if self.over else self.ended - self.began + 2 * POLL_SECONDS
 
 
 class ReachWatch:
@@ -75,7 +75,7 @@ class ReachWatch:
         self._frozen: defaultdict[str, Absence] = defaultdict(Absence)
         self._cuts: defaultdict[tuple[str, str], Absence] = defaultdict(Absence)
         self._restarted: set[Host] = set()
-        world.clock.call_after(LOOKS_EVERY, self._tick)
+        world.clock.call_after(POLL_SECONDS, self._tick)
 
     def absence(self, endpoint: str) -> Absence:
         """Return the latest outage of a machine, or of the backup target."""
@@ -88,10 +88,10 @@ class ReachWatch:
         return each_works and all(self._cuts[pair].over for pair in pairs if pair in self._cuts)
 
     def _tick(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._tick)
-        self.look()
+        self._world.clock.call_after(POLL_SECONDS, self._tick)
+        self.poll()
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Update the outages of all machines, links and the backup target."""
         world = self._world
         now = self._world.clock.now
@@ -111,15 +111,15 @@ class ReachWatch:
         for pair in impaired | self._cuts.keys():
             self._cuts[pair].note(now, absent=pair in impaired, watched=watched)
 
-    def declared_dead(self, host: Host) -> None:
+    def on_declared_dead(self, host: Host) -> None:
         """Count the machine's current absence as long enough: the operator has ended the wait."""
         self._absences[host.name].began -= self._world.initial_settings.reseed_timeout
 
-    def restarted(self, host: Host) -> None:
+    def on_hold_released(self, host: Host) -> None:
         """Note that the scheduler lets the held etcd on this machine start again."""
         self._restarted.add(host)
 
-    def recovered(self) -> None:
+    def on_cluster_healthy(self) -> None:
         """Forget earlier restarts, which excuse nothing once the cluster is healthy."""
         self._restarted.clear()
 
@@ -135,7 +135,7 @@ class ReachWatch:
             if executor.core.model.record.held
         }
         paused = {process.host for process in world.etcd.processes if process.paused}
-        still_frozen = {host for host in held if self._frozen[host.name].lasts}
+        still_frozen = {host for host in held if self._frozen[host.name].ongoing}
         return (paused & self._restarted) | still_frozen
 
     def scheduler_can_act(self) -> bool:
@@ -163,7 +163,7 @@ class ReachWatch:
             return False
         if host.disk.stalled_until > world.clock.now or host.disk.delay == math.inf:
             return False
-        if self._absences[host.name].lasts and not self._registered(disk.agent_id):
+        if self._absences[host.name].ongoing and not self._registered(disk.agent_id):
             return False
         executors = [
             executor for executor in world.executors.running if executor.container.host is host
@@ -174,7 +174,7 @@ class ReachWatch:
 
     def _registered(self, agent_id: str) -> bool:
         master = self._world.mesos.master
-        agent = master.books.agents.get(agent_id) if master.running else None
+        agent = master.records.agents.get(agent_id) if master.running else None
         return agent is not None and agent.connected
 
     def _target_works(self) -> bool:

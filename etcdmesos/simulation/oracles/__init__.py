@@ -19,6 +19,6 @@ from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles registe
     tasks,
     writes,
 )
-from etcdmesos.simulation.oracles.books import Books, registered
+from etcdmesos.simulation.oracles.books import Ledger, registered
 
-__all__ = ["Books", "registered"]
+__all__ = ["Ledger", "registered"]

@@ -9,22 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import (
-    BackupCounts,
+    BackupCompleted,
     LogAtRest,
-    MomentBuilt,
     SegmentArrived,
     SegmentsRemoved,
+    SnapshotBuilt,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.data import named
-from etcdmesos.simulation.oracles.restore_books import is_regular
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.data import format_keys
+from etcdmesos.simulation.oracles.restore_ledger import is_regular
 
-WELL_BEFORE = 4.0
+MAX_DELIVERY_SECONDS = 4.0
 """Seconds that a write may take from its acknowledgement to the scheduler."""
-ROUNDED = 0.002
+ROUNDING_SECONDS = 0.002
 """Segments keep times to the millisecond."""
-STORED_WITHIN = 3.0
+STORED_WITHIN_INTERVALS = 3.0
 """A write must be at the target after this many intervals of the change log."""
 IDLE_SEGMENTS, IDLE_SECONDS = 3, 300.0
 """This many empty segments within this many seconds are a violation."""
@@ -33,7 +33,7 @@ BACKUPS_IN_A_ROW = 4
 
 
 @oracle(Invariant.CHANGE_LOG, SegmentArrived)
-def segments_hold_the_history(_ledger: Books, fact: SegmentArrived) -> Iterator[str]:
+def segments_hold_the_history(_ledger: Ledger, fact: SegmentArrived) -> Iterator[str]:
     """Check that a stored segment holds exactly what its cluster committed at those revisions, and
     is beside a backup of that cluster."""
     if fact.backup_cluster not in ("", fact.cluster):
@@ -49,8 +49,8 @@ def segments_hold_the_history(_ledger: Books, fact: SegmentArrived) -> Iterator[
             )
 
 
-@oracle(Invariant.CHANGE_LOG, MomentBuilt)
-def moments_are_exact(ledger: Books, fact: MomentBuilt) -> Iterator[str]:
+@oracle(Invariant.CHANGE_LOG, SnapshotBuilt)
+def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     """Check that a point-in-time restore has exactly the writes up to its revision.
 
     It has none that was sent after the requested time, and all that were acknowledged well before
@@ -58,36 +58,44 @@ def moments_are_exact(ledger: Books, fact: MomentBuilt) -> Iterator[str]:
     that no watch had delivered.  It cannot account for a watched member that lags.
     """
     if wrong := sorted(fact.keys ^ fact.committed) if fact.committed else []:
-        yield f"the snapshot of revision {fact.revision} differs from the cluster in {named(wrong)}"
+        keys = format_keys(wrong)
+        yield f"the snapshot of revision {fact.revision} differs from the cluster in {keys}"
     if fact.asked_revision not in (0, fact.revision):
         yield f"revision {fact.asked_revision} was requested, but {fact.revision} is restored"
     requested = fact.asked_time
     stated = fact.stated_time
     if requested is None:
         return
-    if later := sorted(key for key, at in fact.begun_at.items() if at > requested + ROUNDED):
-        yield f"the restore to {requested:.3f} has {named(later)}, written after that time"
+    if later := sorted(
+        key for key, at in fact.begun_at.items() if at > requested + ROUNDING_SECONDS
+    ):
+        yield f"the restore to {requested:.3f} has {format_keys(later)}, written after that time"
     writes = ledger.acknowledged.values()
     for write in (write for write in writes if write.cluster == fact.cluster):
         if write.key in fact.keys:
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
-        if stated is not None and write.at < stated - WELL_BEFORE and write.key not in fact.late:
+        if (
+            stated is not None
+            and write.at < stated - MAX_DELIVERY_SECONDS
+            and write.key not in fact.late
+        ):
             yield f"the snapshot's stated time is {stated:.3f}, but it {lacks}"
-        if fact.delivered_at.get(write.key, requested) < requested - ROUNDED:
+        if fact.delivered_at.get(write.key, requested) < requested - ROUNDING_SECONDS:
             yield f"the restore to {requested:.3f} {lacks}, which the scheduler had by then"
 
 
-@oracle(Invariant.CHANGE_LOG, MomentBuilt)
-def restores_reach_the_end_of_the_log(_ledger: Books, fact: MomentBuilt) -> Iterator[str]:
+@oracle(Invariant.CHANGE_LOG, SnapshotBuilt)
+def restores_reach_the_end_of_the_log(_ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     """Check that a restore of the newest backup has every write in the undamaged segments that
     continue it."""
     if lost := [key for key in fact.logged.values() if key not in fact.keys]:
-        yield f"{fact.backup} is restored up to {fact.revision}, but its log has {named(lost)}"
+        keys = format_keys(lost)
+        yield f"{fact.backup} is restored up to {fact.revision}, but its log has {keys}"
 
 
-@oracle(Invariant.CHANGE_LOG, MomentBuilt)
-def closed_logs_are_complete(ledger: Books, fact: MomentBuilt) -> Iterator[str]:
+@oracle(Invariant.CHANGE_LOG, SnapshotBuilt)
+def closed_logs_are_complete(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     """Check that a restore that says that the cluster was closed has every write that the cluster
     has acknowledged, unless the operator has reopened it by force."""
     if not fact.closed or ledger.log.forced_open:
@@ -96,35 +104,39 @@ def closed_logs_are_complete(ledger: Books, fact: MomentBuilt) -> Iterator[str]:
         write.key for write in ledger.acknowledged.values() if write.cluster == fact.cluster
     )
     if lost := [key for key in acknowledged if key not in fact.keys]:
-        yield f"the cluster is marked as closed at {fact.revision}, but acknowledged {named(lost)}"
+        keys = format_keys(lost)
+        yield f"the cluster is marked as closed at {fact.revision}, but acknowledged {keys}"
 
 
 @oracle(Invariant.CHANGE_LOG, SegmentsRemoved)
-def needed_segments_stay(_ledger: Books, fact: SegmentsRemoved) -> Iterator[str]:
+def needed_segments_stay(_ledger: Ledger, fact: SegmentsRemoved) -> Iterator[str]:
     """Check that no segment is deleted that the newest backup needs to reach the end of the log."""
     if fact.lost:
-        yield f"{fact.folder} is deleted, but the newest backup needs it for {named(fact.lost)}"
+        keys = format_keys(fact.lost)
+        yield f"{fact.folder} is deleted, but the newest backup needs it for {keys}"
 
 
 @oracle(Invariant.CHANGE_LOG, LogAtRest)
-def the_log_has_no_silent_hole(ledger: Books, fact: LogAtRest) -> Iterator[str]:
+def the_log_has_no_silent_hole(ledger: Ledger, fact: LogAtRest) -> Iterator[str]:
     """Check that, at rest, the newest backup and its log have all acknowledged writes that the
     cluster has, and its users."""
-    if problem := unstored(ledger, fact):
+    if problem := unrestorable_problem(ledger, fact):
         yield problem
 
 
-def unstored(ledger: Books, fact: LogAtRest) -> str:
+def unrestorable_problem(ledger: Ledger, fact: LogAtRest) -> str:
     """Describe the writes or users that should be restorable by now but are not, or return ""."""
-    cutoff = max(fact.healed_at, fact.now - STORED_WITHIN * ledger.settings.change_log_interval)
+    cutoff = max(
+        fact.healed_at, fact.now - STORED_WITHIN_INTERVALS * ledger.settings.change_log_interval
+    )
     expected = (write.key for write in ledger.acknowledged.values() if write.at < cutoff)
     if lost := [key for key in expected if key in fact.served and key not in fact.restorable]:
-        return f"the target cannot restore {named(lost)}"
+        return f"the target cannot restore {format_keys(lost)}"
     return "" if fact.has_users else "the newest backup lacks the cluster's users"
 
 
 @oracle(Invariant.CHANGE_LOG, SegmentArrived)
-def idle_clusters_store_little(ledger: Books, fact: SegmentArrived) -> Iterator[str]:
+def idle_clusters_store_little(ledger: Ledger, fact: SegmentArrived) -> Iterator[str]:
     """Check that an undisturbed change log follower seldom stores an empty segment."""
     since = max(fact.calm_since, fact.now - IDLE_SECONDS)
     earlier = [at for at in ledger.log.empty_at.get(fact.backup, ()) if at > since]
@@ -132,8 +144,8 @@ def idle_clusters_store_little(ledger: Books, fact: SegmentArrived) -> Iterator[
         yield f"{len(earlier) + 1} empty segments are stored within {fact.now - earlier[0]:.0f} s"
 
 
-@oracle(Invariant.CHANGE_LOG, BackupCounts)
-def backups_are_not_endless(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+@oracle(Invariant.CHANGE_LOG, BackupCompleted)
+def backups_are_not_endless(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
     """Check that an undisturbed change log follower does not keep requesting backups."""
     settings = ledger.settings.backups
     if settings is None or not settings.change_log_interval or not is_regular(fact.manifest):

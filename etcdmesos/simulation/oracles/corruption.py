@@ -11,16 +11,22 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.status.why import reasons, why
-from etcdmesos.simulation.facts import BackupCounts, DamagedDataDestroyed, Released, Settled, Stored
+from etcdmesos.simulation.facts import (
+    BackupCompleted,
+    CommandSent,
+    DamagedDataDestroyed,
+    Settled,
+    Stored,
+)
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.told import CORRUPT
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.knowledge import CORRUPT
 
 OPERATOR_DISARMS = (Code.ALARM_UNCONFIRMED, Code.ALARM_NEEDS_OPERATOR)
 
 
 @oracle(Invariant.CORRUPTION, Stored)
-def only_the_damaged_are_marked(ledger: Books, fact: Stored) -> Iterator[str]:
+def only_the_damaged_are_marked(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that an intact member is not marked as corrupt.
 
     There are two excuses: a majority of the voters has had the same wrong values, or etcd's alarm
@@ -28,12 +34,12 @@ def only_the_damaged_are_marked(ledger: Books, fact: Stored) -> Iterator[str]:
     """
     damage = ledger.damage
     cluster = fact.record.cluster_id
-    if cluster in damage.spread:
+    if cluster in damage.majority_damaged:
         return
     for member in fact.record.members:
-        if not member.corrupt or member.id in damage.marked or member.id in damage.ever:
+        if not member.corrupt or member.id in damage.marked or member.id in damage.ever_damaged:
             continue
-        if member.id not in ledger.to(fact.process).corrupt_alarms():
+        if member.id not in ledger.knowledge_of(fact.process).corrupt_alarms():
             yield f"{member.name} is marked as corrupt, but its data is intact"
         elif others := _overlooked_voters(ledger, fact.process, cluster):
             yield (
@@ -41,8 +47,8 @@ def only_the_damaged_are_marked(ledger: Books, fact: Stored) -> Iterator[str]:
             )
 
 
-@oracle(Invariant.CORRUPTION, Released)
-def alarms_outlast_the_damage(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.CORRUPTION, CommandSent)
+def alarms_outlast_the_damage(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that CORRUPT is not disarmed while a damaged member votes, unless a majority has had
     the same damage."""
     command = fact.command
@@ -50,44 +56,50 @@ def alarms_outlast_the_damage(ledger: Books, fact: Released) -> Iterator[str]:
     if not isinstance(command, DisarmAlarm) or command.alarm.kind != CORRUPT or record is None:
         return
     voters = _overlooked_voters(ledger, fact.process, record.cluster_id)
-    if voters and record.cluster_id not in ledger.damage.spread:
+    if voters and record.cluster_id not in ledger.damage.majority_damaged:
         yield f"CORRUPT is disarmed while {voters} votes with a wrong value"
 
 
-def _overlooked_voters(ledger: Books, process: int, cluster: str) -> str:
+def _overlooked_voters(ledger: Ledger, process: int, cluster: str) -> str:
     """Return the damaged voters that the scheduler could have found, separated by commas.
 
     Voters that were still intact when it compared them during the alarm are left out.
     """
     damage = ledger.damage
     return ", ".join(
-        sorted(damage.voters(cluster) & damage.at_comparison.get(process, damage.ever))
+        sorted(
+            damage.damaged_voters(cluster) & damage.at_comparison.get(process, damage.ever_damaged)
+        )
     )
 
 
 @oracle(Invariant.CORRUPTION, Stored)
-def disagreements_are_not_outvoted(ledger: Books, fact: Stored) -> Iterator[str]:
+def disagreements_are_not_outvoted(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that no addition begins while the voters had different data in the last comparison: the
     new member might get the wrong values, and make a majority for them."""
     change = fact.record.change
-    record = ledger.durable
+    record = ledger.saved_record
     if change is None or change.kind is not ChangeKind.ADD or record is None:
         return
     hashes = ledger.damage.hashes.get(fact.process, {})
     values = {data_hash.value for name, data_hash in hashes.items() if record.member(name)}
-    if record.change is None and len(values) > 1 and ledger.damage.voters(record.cluster_id):
+    if (
+        record.change is None
+        and len(values) > 1
+        and ledger.damage.damaged_voters(record.cluster_id)
+    ):
         yield f"{change.member} is being added while the voters' data differs"
 
 
 @oracle(Invariant.CORRUPTION, Settled)
-def damaged_members_leave(_ledger: Books, fact: Settled) -> Iterator[str]:
+def damaged_members_leave(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, no damaged member votes beside a sound majority, and CORRUPT is raised
     only if the status asks the operator to disarm it."""
-    if fact.model is not None and (problem := unrepaired(fact, fact.model)):
+    if fact.model is not None and (problem := corruption_problem(fact, fact.model)):
         yield f"{problem}; why() says: {why(fact.model, fact.now)}"
 
 
-def unrepaired(fact: Settled, model: Model) -> str:
+def corruption_problem(fact: Settled, model: Model) -> str:
     """Describe the corruption that remains at the end of a run, or return ""."""
     moved_out = model.record.is_moving_out and model.record.uninstalling
     if moved_out and not any(member.corrupt for member in model.record.members):
@@ -103,15 +115,19 @@ def unrepaired(fact: Settled, model: Model) -> str:
     return "" if asks_operator else "CORRUPT is still raised"
 
 
-@oracle(Invariant.CORRUPTION, BackupCounts)
-def damage_is_not_backed_up(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+@oracle(Invariant.CORRUPTION, BackupCompleted)
+def damage_is_not_backed_up(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
     """Check that no backup with a wrong value is accepted if the scheduler could have known.
 
     It could if the member was marked when the backup began, or if an intact majority was there to
     compare with.  A leftover's snapshot is exempt because it only preserves lost writes, and so is
     a member that the operator has named as the seed.
     """
-    if not fact.damaged or fact.manifest.leftover or fact.manifest.member in ledger.damage.accepted:
+    if (
+        not fact.damaged
+        or fact.manifest.leftover
+        or fact.manifest.member in ledger.damage.requested_seeds
+    ):
         return
     problem = f"{fact.manifest.name} is accepted with a wrong value from {fact.manifest.member}"
     if fact.damaged in ledger.damage.marked_before_upload:
@@ -121,7 +137,7 @@ def damage_is_not_backed_up(ledger: Books, fact: BackupCounts) -> Iterator[str]:
 
 
 @oracle(Invariant.CORRUPTION, Stored)
-def the_marked_are_no_seeds(ledger: Books, fact: Stored) -> Iterator[str]:
+def the_marked_are_no_seeds(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the data of a member that was marked becomes a seed only if an operator has named
     it."""
     reseed = fact.record.reseed
@@ -129,16 +145,16 @@ def the_marked_are_no_seeds(ledger: Books, fact: Stored) -> Iterator[str]:
     if reseed is None or reseed.stage is not ReseedStage.SEEDING or reseed.point is not None:
         return
     seed = fact.record.member(reseed.seed)
-    if seed is not None and seed.id in damage.marked and seed.name not in damage.accepted:
+    if seed is not None and seed.id in damage.marked and seed.name not in damage.requested_seeds:
         yield f"{seed.name} is chosen as the seed member, but was marked as corrupt"
 
 
 @oracle(Invariant.CORRUPTION, DamagedDataDestroyed)
-def damaged_data_is_kept(ledger: Books, fact: DamagedDataDestroyed) -> Iterator[str]:
+def damaged_data_is_kept(ledger: Ledger, fact: DamagedDataDestroyed) -> Iterator[str]:
     """Check that the data of a member that was removed as corrupt stays for a day, unless an
     operator releases it or uninstalls the cluster."""
     removed_at = ledger.damage.removed_at.get(fact.member)
-    record = ledger.durable
+    record = ledger.saved_record
     if removed_at is None or record is None or record.uninstalling:
         return
     if (kept_for := fact.now - removed_at) < ledger.settings.keep_for:

@@ -26,27 +26,27 @@ from etcdmesos.simulation.facts import (
     WriteAcknowledged,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.data_books import Consent
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.data_ledger import Consent
 
-SHOWN = 3
+MAX_KEYS_SHOWN = 3
 """How many lost keys a message names."""
 
 
 @oracle(Invariant.WRITES, LeaderElected)
-def leaders_hold_every_write(ledger: Books, fact: LeaderElected) -> Iterator[str]:
+def leaders_hold_every_write(ledger: Ledger, fact: LeaderElected) -> Iterator[str]:
     """Check that a new leader's log holds every write that its cluster acknowledged."""
     writes = ledger.acknowledged.values()
     acknowledged = (
         write.key for write in writes if (write.token, write.cluster) == (fact.token, fact.cluster)
     )
     if lost := [key for key in acknowledged if key not in fact.keys]:
-        yield f"the new leader of {fact.token} lacks {named(lost)}"
+        yield f"the new leader of {fact.token} lacks {format_keys(lost)}"
 
 
 @oracle(Invariant.NEWEST_COPY, ClusterAnnounced, WriteAcknowledged, CopyDestroyed, DataAtRest)
 def acknowledged_writes_are_kept(
-    ledger: Books, fact: ClusterAnnounced | WriteAcknowledged | CopyDestroyed | DataAtRest
+    ledger: Ledger, fact: ClusterAnnounced | WriteAcknowledged | CopyDestroyed | DataAtRest
 ) -> Iterator[str]:
     """Check that no acknowledged write is lost, except as the module's docstring allows.
 
@@ -61,7 +61,7 @@ def acknowledged_writes_are_kept(
         yield from _check_initial_data(ledger, fact.cluster)
 
 
-def _check_initial_data(ledger: Books, cluster: str) -> Iterator[str]:
+def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
     """Report the writes that a new cluster started without, although a usable copy had them."""
     beginning = ledger.data.clusters.get(cluster)
     if beginning is None:
@@ -86,12 +86,12 @@ def _check_initial_data(ledger: Books, cluster: str) -> Iterator[str]:
 
 
 def _consent_covers(
-    ledger: Books, consent: Consent, began: ClusterBegan, copy: Copy, write: WriteAcknowledged
+    ledger: Ledger, consent: Consent, began: ClusterBegan, copy: Copy, write: WriteAcknowledged
 ) -> bool:
     """Return whether an operator's request lets the new cluster do without this write of this
     copy."""
     request = consent.fact
-    if ledger.data.position(write.cluster) >= consent.before:
+    if ledger.data.position(write.cluster) >= consent.cluster_count:
         return False
     if request.request == "restore -over-living":
         return write.key in began.census.undo or write.key in began.census.uncopyable
@@ -102,14 +102,14 @@ def _consent_covers(
     return copy.away > 0 or _seed_abandoned(ledger, consent, write)
 
 
-def _seed_abandoned(ledger: Books, consent: Consent, write: WriteAcknowledged) -> bool:
+def _seed_abandoned(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:
     """Return whether the operator asked for a reseed instead of the unverified seed that took
     `write`."""
     position = ledger.data.position(write.cluster)
-    return consent.fact.request == "reseed" and consent.announced < position < consent.before
+    return consent.fact.request == "reseed" and consent.announced < position < consent.cluster_count
 
 
-def _check_destroyed_copy(ledger: Books, fact: CopyDestroyed) -> Iterator[str]:
+def _check_destroyed_copy(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
     """Report the required writes whose last copy the product has destroyed."""
     if not fact.needed:
         return
@@ -126,18 +126,18 @@ def _keys_without_other_copy(fact: CopyDestroyed, writes: Iterable[WriteAcknowle
 
 
 @oracle(Invariant.NEWEST_COPY, CopyDestroyed)
-def lost_writes_stay_recoverable(ledger: Books, fact: CopyDestroyed) -> Iterator[str]:
+def lost_writes_stay_recoverable(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
     """Check that the last copy of writes that the cluster lacks is never destroyed, however old it
     is, unless an operator has released it, or has rolled those writes back and got an undo for
     them."""
     data = ledger.data
     writes = ledger.acknowledged.values()
-    lacking = (w for w in writes if data.is_given_up(w) and w.key not in data.rolled_back)
+    lacking = (w for w in writes if data.was_left_behind(w) and w.key not in data.rolled_back)
     if not data.has_accepted("uninstall") and (lost := _keys_without_other_copy(fact, lacking)):
-        yield f"the product destroyed {fact.copy.name}; the cluster lacks {named(lost)}"
+        yield f"the product destroyed {fact.copy.name}; the cluster lacks {format_keys(lost)}"
 
 
-def _check_data_at_rest(ledger: Books, fact: DataAtRest) -> Iterator[str]:
+def _check_data_at_rest(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
     """Report the acknowledged writes that are missing without an excuse at the end of a run."""
     data = ledger.data
     copies = fact.census.copies
@@ -167,15 +167,15 @@ def _check_data_at_rest(ledger: Books, fact: DataAtRest) -> Iterator[str]:
     yield from _report_avoidable_loss(ledger, "a seed was discarded with", gone, copies, usable)
 
 
-def _required_writes(ledger: Books) -> list[WriteAcknowledged]:
+def _required_writes(ledger: Ledger) -> list[WriteAcknowledged]:
     """Return the writes that must still exist: not lost earlier, and none after an uninstall."""
     data = ledger.data
     writes = () if data.has_accepted("uninstall") else ledger.acknowledged.values()
-    return [write for write in writes if not data.is_given_up(write)]
+    return [write for write in writes if not data.was_left_behind(write)]
 
 
 def _report_avoidable_loss(
-    ledger: Books,
+    ledger: Ledger,
     prefix: str,
     lost: list[WriteAcknowledged],
     copies: Iterable[Copy],
@@ -195,7 +195,7 @@ def _report_avoidable_loss(
 
 
 @oracle(Invariant.NEWEST_COPY, ClusterBegan)
-def intact_majorities_are_kept(ledger: Books, fact: ClusterBegan) -> Iterator[str]:
+def intact_majorities_are_kept(ledger: Ledger, fact: ClusterBegan) -> Iterator[str]:
     """Check that no new cluster replaces an intact majority, unless an operator requests it.
 
     A majority is intact if a restart, time or disk space would give it a quorum.
@@ -210,7 +210,7 @@ def intact_majorities_are_kept(ledger: Books, fact: ClusterBegan) -> Iterator[st
 
 
 @oracle(Invariant.NEWEST_COPY, WriteAcknowledged)
-def revisions_never_go_back(ledger: Books, fact: WriteAcknowledged) -> Iterator[str]:
+def revisions_never_go_back(ledger: Ledger, fact: WriteAcknowledged) -> Iterator[str]:
     """Check that no revision is issued twice, and that a new cluster starts above earlier ones.
 
     This applies only if the restore tool can raise revisions.
@@ -231,7 +231,7 @@ def revisions_never_go_back(ledger: Books, fact: WriteAcknowledged) -> Iterator[
 
 
 @oracle(Invariant.VOLUMES, CopyDestroyed)
-def volumes_of_members_stay(ledger: Books, fact: CopyDestroyed) -> Iterator[str]:
+def volumes_of_members_stay(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
     """Check that no volume is destroyed that holds the data of a listed member, unless an operator
     has released it or uninstalls the cluster."""
     data = ledger.data
@@ -239,11 +239,11 @@ def volumes_of_members_stay(ledger: Books, fact: CopyDestroyed) -> Iterator[str]
         yield f"the volume with {fact.copy.name} is destroyed, but holds a member's data"
 
 
-def _describe_lost_writes(ledger: Books, keys: list[str]) -> str:
-    return f"{len(keys)} of {len(ledger.acknowledged)} acknowledged writes ({named(keys)})"
+def _describe_lost_writes(ledger: Ledger, keys: list[str]) -> str:
+    return f"{len(keys)} of {len(ledger.acknowledged)} acknowledged writes ({format_keys(keys)})"
 
 
-def named(keys: Sequence[str]) -> str:
+def format_keys(keys: Sequence[str]) -> str:
     """Return the first few keys and the number of the others, for a message."""
-    more = f" and {len(keys) - SHOWN} more" if len(keys) > SHOWN else ""
-    return ", ".join(keys[:SHOWN]) + more
+    more = f" and {len(keys) - MAX_KEYS_SHOWN} more" if len(keys) > MAX_KEYS_SHOWN else ""
+    return ", ".join(keys[:MAX_KEYS_SHOWN]) + more

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import RepairBegun, ServingReported, SlownessBlamed, StopPlanned
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.told import STUCK_SECONDS
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.knowledge import STUCK_SECONDS
 
 PROBES_TO_NOTICE = 5
 """The scheduler gets this many probe intervals to notice a change."""
@@ -18,7 +18,7 @@ RECOVERY_SECONDS = 20.0
 
 
 @oracle(Invariant.STUCK, ServingReported)
-def a_stuck_member_does_not_serve(ledger: Books, fact: ServingReported) -> Iterator[str]:
+def a_stuck_member_does_not_serve(ledger: Ledger, fact: ServingReported) -> Iterator[str]:
     """Check that a member that has applied none of the committed writes for 5 s and five probe
     intervals is not reported as serving."""
     if fact.stuck_for > _plus_detection_time(ledger, STUCK_SECONDS):
@@ -26,7 +26,7 @@ def a_stuck_member_does_not_serve(ledger: Books, fact: ServingReported) -> Itera
 
 
 @oracle(Invariant.STUCK, StopPlanned)
-def no_planned_stop_beside_a_stuck_member(ledger: Books, fact: StopPlanned) -> Iterator[str]:
+def no_planned_stop_beside_a_stuck_member(ledger: Ledger, fact: StopPlanned) -> Iterator[str]:
     """Check that no voter is restarted or defragmented while another voter has long applied
     nothing."""
     for name, seconds in fact.others_stuck_for.items():
@@ -35,7 +35,7 @@ def no_planned_stop_beside_a_stuck_member(ledger: Books, fact: StopPlanned) -> I
 
 
 @oracle(Invariant.SLOW, SlownessBlamed)
-def only_slow_members_are_blamed(ledger: Books, fact: SlownessBlamed) -> Iterator[str]:
+def only_slow_members_are_blamed(ledger: Ledger, fact: SlownessBlamed) -> Iterator[str]:
     """Check that a member is replaced, or loses the leadership, for slowness only if a fault has
     just slowed down its own disk or process."""
     if fact.fast_for > RECOVERY_SECONDS + PROBES_TO_CLEAR * ledger.settings.probe_interval:
@@ -43,12 +43,12 @@ def only_slow_members_are_blamed(ledger: Books, fact: SlownessBlamed) -> Iterato
 
 
 @oracle(Invariant.SLOW, RepairBegun)
-def slow_disks_cause_no_repair(ledger: Books, fact: RepairBegun) -> Iterator[str]:
+def slow_disks_cause_no_repair(ledger: Ledger, fact: RepairBegun) -> Iterator[str]:
     """Check that no voter is replaced, and no reseed begins, if the only fault is that all disks
     are slow."""
     if fact.slow_disks and fact.intact_for > _plus_detection_time(ledger, RECOVERY_SECONDS):
         yield f"{fact.repair} begins, but the only fault is that all disks are slow"
 
 
-def _plus_detection_time(ledger: Books, seconds: float) -> float:
+def _plus_detection_time(ledger: Ledger, seconds: float) -> float:
     return seconds + PROBES_TO_NOTICE * ledger.settings.probe_interval

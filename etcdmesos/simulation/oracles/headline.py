@@ -7,19 +7,19 @@ from collections.abc import Iterator
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.simulation.facts import HeadlineRead
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.told import FRESH_INTERVALS
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.knowledge import FRESH_INTERVALS
 
 
 @oracle(Invariant.HEADLINE, HeadlineRead)
-def the_headline_is_true(ledger: Books, fact: HeadlineRead) -> Iterator[str]:
+def the_headline_is_true(ledger: Ledger, fact: HeadlineRead) -> Iterator[str]:
     """Check that the first line of `status` says whether clients can write, after a probe delay.
 
     It may say "unknown" only if the scheduler cannot probe the members, or if a fault has made its
     record outdated.
     """
     settings = ledger.settings
-    headline = fact.said
+    headline = fact.headline
     delay = FRESH_INTERVALS * settings.probe_interval + 2 * settings.probe_patience
     if fact.lasted <= delay or headline.writable is fact.writable:
         return

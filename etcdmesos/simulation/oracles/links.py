@@ -23,25 +23,25 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import NewCertificate, decode
 from etcdmesos.simulation.facts import (
+    CommandSent,
     EtcdStarted,
-    Obeyed,
-    OrderHeard,
-    Released,
+    ExecutorCommandReceived,
+    MasterCallExecuted,
     Settled,
     Stepped,
     Stored,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.told import RECONFIGURES
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.knowledge import MEMBERSHIP_COMMANDS
 from etcdmesos.statemachine.step import Command, Exit
 
-CHANGES = (Launch, Kill, Shutdown, SendMessage, *RECONFIGURES)
+MUTATING_COMMANDS = (Launch, Kill, Shutdown, SendMessage, *MEMBERSHIP_COMMANDS)
 """These commands change the cluster."""
 
 
-@oracle(Invariant.INTENT, Released)
-def launches_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.INTENT, CommandSent)
+def launches_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a launched task matches the saved record, and was never launched before."""
     if not isinstance(fact.command, Launch):
         return
@@ -63,8 +63,8 @@ def launches_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
             yield f"{task.id} is launched on an agent that differs from the record"
 
 
-@oracle(Invariant.INTENT, Released)
-def kills_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.INTENT, CommandSent)
+def kills_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a member's task is killed only if its etcd keeps failing, or if the saved record
     shows its removal, its restart or an uninstall."""
     command = fact.command
@@ -85,11 +85,11 @@ def kills_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
 
 
 @oracle(Invariant.INTENT, Stored)
-def epochs_have_one_holder(ledger: Books, fact: Stored) -> Iterator[str]:
+def epochs_have_one_holder(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that every scheduler process writes under an epoch of its own, higher than all
     before."""
     record = fact.record
-    before = ledger.durable
+    before = ledger.saved_record
     writer = ledger.writer_of_epoch.get(record.epoch, fact.process)
     if writer != fact.process:
         yield f"scheduler processes {writer} and {fact.process} share the epoch {record.epoch}"
@@ -97,8 +97,8 @@ def epochs_have_one_holder(ledger: Books, fact: Stored) -> Iterator[str]:
         yield f"the epoch went back from {before.epoch} to {record.epoch}"
 
 
-@oracle(Invariant.INTENT, Released)
-def subscribes_after_takeover(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.INTENT, CommandSent)
+def subscribes_after_takeover(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a scheduler process subscribes only after it has saved its own epoch."""
     taken_over = fact.process in ledger.writer_of_epoch.values()
     if isinstance(fact.command, Subscribe) and not taken_over:
@@ -106,7 +106,7 @@ def subscribes_after_takeover(ledger: Books, fact: Released) -> Iterator[str]:
 
 
 @oracle(Invariant.INTENT, EtcdStarted)
-def executors_obey_the_highest_epoch(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def executors_obey_the_highest_epoch(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no executor starts etcd for an epoch below the highest that it has seen.
 
     The epoch is that of the launch, or of the certificate that the executor waited for.  Seed
@@ -118,20 +118,20 @@ def executors_obey_the_highest_epoch(ledger: Books, fact: EtcdStarted) -> Iterat
     on_command = (
         is_seed or fact.generation in ledger.restores.attempts or fact.executor in ledger.started
     )
-    epoch = max(fact.epoch, ledger.certified_by.get(fact.executor, 0))
+    epoch = max(fact.epoch, ledger.certificate_epochs.get(fact.executor, 0))
     if not on_command and epoch < fact.epoch_seen:
         yield f"{fact.executor} accepts epoch {epoch} after it has seen {fact.epoch_seen}"
 
 
-@oracle(Invariant.INTENT, OrderHeard)
-def the_deposed_order_nothing(_ledger: Books, fact: OrderHeard) -> Iterator[str]:
+@oracle(Invariant.INTENT, ExecutorCommandReceived)
+def the_deposed_order_nothing(_ledger: Ledger, fact: ExecutorCommandReceived) -> Iterator[str]:
     """Check that no executor obeys a command with an epoch below the highest that it has seen."""
     if fact.recorded and fact.epoch < fact.epoch_seen:
         yield f"{fact.executor} accepts a command of epoch {fact.epoch} after {fact.epoch_seen}"
 
 
 @oracle(Invariant.PAUSED, Stepped)
-def the_paused_change_nothing(_ledger: Books, fact: Stepped) -> Iterator[str]:
+def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a paused scheduler with no change in progress sends only backup commands."""
     record = fact.before.record
     now = fact.before.unix_time(fact.now)
@@ -146,12 +146,12 @@ def the_paused_change_nothing(_ledger: Books, fact: Stepped) -> Iterator[str]:
             continue  # a stray
         if isinstance(command, Shutdown) and record.member_of_task(command.executor_id) is None:
             continue
-        if isinstance(command, CHANGES) and not isinstance(command, SendMessage):
+        if isinstance(command, MUTATING_COMMANDS) and not isinstance(command, SendMessage):
             yield f"{type(command).__name__} is sent while the scheduler is paused"
 
 
 @oracle(Invariant.LINKS, Stepped)
-def nothing_changes_without_links(ledger: Books, fact: Stepped) -> Iterator[str]:
+def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a change requires the record, a subscription and a finished reconciliation.
 
     A bootstrap also requires the master's state.  Sending a certificate is not a change.
@@ -161,12 +161,12 @@ def nothing_changes_without_links(ledger: Books, fact: Stepped) -> Iterator[str]
     changes = [
         command
         for command in fact.step.commands
-        if isinstance(command, CHANGES) and not _sends_certificate(command)
+        if isinstance(command, MUTATING_COMMANDS) and not _sends_certificate(command)
     ]
     if not changes:
         return
     model = fact.step.model
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     kind = type(changes[0]).__name__
     if not model.store.loaded:
         yield f"{kind} is sent without the record"
@@ -177,11 +177,19 @@ def nothing_changes_without_links(ledger: Books, fact: Stepped) -> Iterator[str]
     only_kills_strays = before.attempted_generation > 0 and all(
         isinstance(command, Kill) for command in changes
     )
-    if knowledge.state is None and not (before.members or before.served or only_kills_strays):
+    if knowledge.master_state is None and not (
+        before.members or before.served or only_kills_strays
+    ):
         yield f"{kind} is sent before the master's state was read"
     launched = {t.id for command in changes if isinstance(command, Launch) for t in command.tasks}
     recorded = {task.id for member in model.record.members for task in member.tasks}
-    unreconciled = recorded - knowledge.heard - knowledge.dead - knowledge.launched - launched
+    unreconciled = (
+        recorded
+        - knowledge.reconciled_tasks
+        - knowledge.reported_dead
+        - knowledge.launched
+        - launched
+    )
     if unreconciled and not all(
         isinstance(command, Launch) and _reuses_data(command) for command in changes
     ):
@@ -198,7 +206,7 @@ def _reuses_data(launch: Launch) -> bool:
 
 
 @oracle(Invariant.LINKS, Stepped)
-def nothing_is_asked_at_the_end(_ledger: Books, fact: Stepped) -> Iterator[str]:
+def nothing_is_asked_at_the_end(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a scheduler that exits sends no other command, because it could not follow it
     up."""
     commands = fact.step.commands
@@ -207,7 +215,7 @@ def nothing_is_asked_at_the_end(_ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.LINKS, Stepped)
-def only_the_proven_dead_are_dead(ledger: Books, fact: Stepped) -> Iterator[str]:
+def only_the_proven_dead_are_dead(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a task counts as dead only after a report that it has exited.
 
     A cluster counts as lost only when all its members are dead.  The same step may launch tasks
@@ -215,7 +223,7 @@ def only_the_proven_dead_are_dead(ledger: Books, fact: Stepped) -> Iterator[str]
     """
     model = fact.step.model
     event = fact.event
-    dead = ledger.to(fact.process).dead
+    dead = ledger.knowledge_of(fact.process).reported_dead
     if isinstance(event, TaskUpdated):
         task_id = event.status.task_id
         if model.known_dead(task_id) and task_id not in dead:
@@ -237,7 +245,7 @@ def only_the_proven_dead_are_dead(ledger: Books, fact: Stepped) -> Iterator[str]
 # Oracles on several schedulers of one framework, of which only one may act.
 
 
-ACTS = (
+LEADER_ONLY_COMMANDS = (
     Subscribe,
     Launch,
     DestroyVolumes,
@@ -246,60 +254,66 @@ ACTS = (
     SendMessage,
     Teardown,
     DeleteRecord,
-    *RECONFIGURES,
+    *MEMBERSHIP_COMMANDS,
 )
 """Only the elected scheduler may send these commands."""
 
 
 @oracle(Invariant.LINKS, Stepped)
-def only_the_leader_acts(ledger: Books, fact: Stepped) -> Iterator[str]:
+def only_the_leader_acts(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a scheduler whose election is not confirmed sends no commands and writes
     nothing."""
     step = fact.step
-    if ledger.to(fact.process).leads:
+    if ledger.knowledge_of(fact.process).is_active:
         return
     for command in step.commands:
-        if isinstance(command, ACTS):
+        if isinstance(command, LEADER_ONLY_COMMANDS):
             yield f"{type(command).__name__} is sent by a scheduler that is not elected"
     if step.save is not None:
         yield "a scheduler that is not elected writes the record"
 
 
 @oracle(Invariant.FAILED_OVER, Stepped)
-def the_failed_over_stay_away(ledger: Books, fact: Stepped) -> Iterator[str]:
+def the_failed_over_stay_away(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a scheduler does not subscribe again after the master has failed over to another
     one."""
     subscribes = any(isinstance(command, Subscribe) for command in fact.step.commands)
-    if subscribes and ledger.to(fact.process).failed_over:
+    if subscribes and ledger.knowledge_of(fact.process).failed_over:
         yield "the scheduler subscribes again after the master reported a failover"
 
 
-@oracle(Invariant.FENCED, Released)
-def changes_follow_a_write(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.FENCED, CommandSent)
+def changes_follow_a_write(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a scheduler saves the record between any two membership changes.
 
     A deposed scheduler's save fails, so it can send at most one late change.
     """
-    if isinstance(fact.command, RECONFIGURES) and ledger.to(fact.process).asked_since_write:
+    if (
+        isinstance(fact.command, MEMBERSHIP_COMMANDS)
+        and ledger.knowledge_of(fact.process).change_sent_since_save
+    ):
         yield (
             f"{type(fact.command).__name__} is sent, "
             "but the record was not written since the last change"
         )
 
 
-@oracle(Invariant.FENCED, Obeyed)
-def the_deposed_are_not_obeyed(ledger: Books, fact: Obeyed) -> Iterator[str]:
+@oracle(Invariant.FENCED, MasterCallExecuted)
+def the_deposed_are_not_obeyed(ledger: Ledger, fact: MasterCallExecuted) -> Iterator[str]:
     """Check that the launches and kills that the master executes match the saved record.
 
     A delayed launch is excused if a scheduler has requested the task's kill in the meantime.
     """
-    record = ledger.durable
+    record = ledger.saved_record
     command = fact.command
     if record is None or fact.framework_id != record.framework_id:
         return
     if isinstance(command, Launch):
         for task in command.tasks:
-            kill_requested = any(task.id in knowledge.asked for knowledge in ledger.told.values())
+            kill_requested = any(
+                task.id in knowledge.last_kill_at
+                for knowledge in ledger.knowledge_by_process.values()
+            )
             if record.member_or_leftover_of_task(task.id) is None and not kill_requested:
                 yield f"{task.id} is launched, but is not in the saved record"
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
@@ -316,7 +330,7 @@ def the_deposed_are_not_obeyed(ledger: Books, fact: Obeyed) -> Iterator[str]:
 
 
 @oracle(Invariant.LIVENESS, Settled)
-def one_leads(_ledger: Books, fact: Settled) -> Iterator[str]:
+def one_leads(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, exactly one scheduler considers itself active."""
     if fact.leaders != 1:
         yield f"{fact.leaders} schedulers consider themselves active"
@@ -325,7 +339,7 @@ def one_leads(_ledger: Books, fact: Settled) -> Iterator[str]:
 # Oracles on commands to executors, which the saved record must show before they are sent.
 
 
-ORDERED_IN = {
+RESEED_STAGES_BY_COMMAND = {
     orders.TakeSnapshot: (ReseedStage.MEASURING,),
     orders.Hold: (
         ReseedStage.HOLDING,
@@ -340,12 +354,15 @@ ORDERED_IN = {
     orders.Release: (ReseedStage.RELEASING,),
 }
 """The saved stages of a reseed in which each executor command may be sent."""
-RESTORED_IN = {orders.FetchBackup: RestoreStage.FETCHING, orders.Seed: RestoreStage.SEEDING}
+RESTORE_STAGE_BY_COMMAND = {
+    orders.FetchBackup: RestoreStage.FETCHING,
+    orders.Seed: RestoreStage.SEEDING,
+}
 """The saved stage of a restore in which each executor command may be sent."""
 
 
-@oracle(Invariant.INTENT, Released)
-def orders_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.INTENT, CommandSent)
+def orders_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that hold and seed commands are sent only after the record shows them."""
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, SendMessage) or record is None:
@@ -365,7 +382,7 @@ def orders_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
     if reseed is None or (command.generation, command.epoch) != (reseed.generation, record.epoch):
         yield f"{kind} is sent for generation {command.generation}, which is not in the record"
         return
-    if reseed.stage not in ORDERED_IN[type(command)]:
+    if reseed.stage not in RESEED_STAGES_BY_COMMAND[type(command)]:
         yield f"{kind} is sent, but the saved stage is {reseed.stage.value}"
     owner = record.member_of_task(command.task_id)
     seed_only = isinstance(
@@ -389,7 +406,7 @@ def _check_restore_command(
     label = f"{type(command).__name__} of generation {command.generation}"
     if (command.generation, command.epoch) != (restore.generation, record.epoch):
         yield f"{label} is not in the record"
-    if RESTORED_IN.get(type(command)) is not restore.stage:
+    if RESTORE_STAGE_BY_COMMAND.get(type(command)) is not restore.stage:
         yield f"{label} is sent, but the saved restore stage is {restore.stage.value}"
     owner = record.member_of_task(command.task_id)
     point = restore.point

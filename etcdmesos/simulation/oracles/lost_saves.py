@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.simulation import facts as f
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.oracles.books import Books
+    from etcdmesos.simulation.oracles.books import Ledger
 
 PER_FRAMEWORK = (
     "launched", "generation_of", "directory_of", "with_data", "generation_of_token",
@@ -30,7 +30,7 @@ Each framework counts these from 1.
 """
 
 
-def before_save(ledger: Books, fact: f.Stored) -> None:
+def before_save(ledger: Ledger, fact: f.Stored) -> None:
     """Prepare the ledger for the oracles that check this save."""
     _follow_framework(ledger, fact.record)
     if ledger.is_rebuild(fact):
@@ -40,11 +40,11 @@ def before_save(ledger: Books, fact: f.Stored) -> None:
         _reuse_generation(ledger, fact.record)
 
 
-def record_replaced(ledger: Books, fact: f.RecordReplaced) -> None:
+def record_replaced(ledger: Ledger, fact: f.RecordReplaced) -> None:
     """Continue from the record that a fault has left, if any."""
     record = fact.record
     ledger.record_replaced = True
-    ledger.durable = record
+    ledger.saved_record = record
     # The fault stops all schedulers, and their successors continue from the epoch that they find.
     epoch = record.epoch if record is not None else 0
     ledger.writer_of_epoch = {
@@ -53,24 +53,26 @@ def record_replaced(ledger: Books, fact: f.RecordReplaced) -> None:
     if record is not None:
         _follow_framework(ledger, record)
         _continue_from(ledger, record)
-        ledger.left -= {member.name for member in (*record.members, *record.lost_members)}
+        ledger.removed_members -= {
+            member.name for member in (*record.members, *record.lost_members)
+        }
 
 
-def _record_rebuilt(ledger: Books, record: Record) -> None:
+def _record_rebuilt(ledger: Ledger, record: Record) -> None:
     """Note a rebuilt record, which describes an existing cluster under a new generation."""
     _continue_from(ledger, record)
     if not record.cluster_id:
         return
-    ledger.left -= ledger.last_members.pop(record.cluster_id, set())
+    ledger.removed_members -= ledger.last_members.pop(record.cluster_id, set())
     first = ledger.generation_of_cluster.get(record.cluster_id, record.generation)
     ledger.renumbered[record.generation] = first
     ledger.generation_of_token.setdefault(record.cluster_token, record.generation)
-    ledger.restores.in_force.add(first)
+    ledger.restores.ever_current.add(first)
 
 
-def _continue_from(ledger: Books, record: Record) -> None:
+def _continue_from(ledger: Ledger, record: Record) -> None:
     """Make `record` the basis of comparisons, although it does not follow from the last save."""
-    ledger.durable = record
+    ledger.saved_record = record
     ledger.restores.lost = record.lost_members
     for member in (*record.members, *record.lost_members):
         ledger.generation_of[member.name] = member.generation
@@ -85,7 +87,7 @@ def _current_and_former_members(record: Record) -> tuple[Member, ...]:
     return (*record.members, *record.lost_members, *(kept.member for kept in record.leftovers))
 
 
-def _names_after(ledger: Books, record: Record) -> Iterator[str]:
+def _names_after(ledger: Ledger, record: Record) -> Iterator[str]:
     """Yield the members and tasks whose numbers `record` has not reached."""
     members = filter(OWN_MEMBER_NAME.fullmatch, ledger.generation_of)
     yield from (name for name in members if task_number(name) >= record.next_member)
@@ -97,23 +99,28 @@ def _names_after(ledger: Books, record: Record) -> Iterator[str]:
             yield task_id
 
 
-def _reuse_names(ledger: Books, record: Record) -> None:
+def _reuse_names(ledger: Ledger, record: Record) -> None:
     """Drop the history of the forgotten names that `record` gives to a new member or task."""
     names = {member.name for member in record.members}
     names |= {task.id for member in _current_and_former_members(record) for task in member.tasks}
     for name in names & ledger.forgotten_names:
         for by_name in (ledger.launched, ledger.generation_of, ledger.directory_of):
             by_name.pop(name, None)
-        for group in (ledger.left, ledger.with_data, ledger.readers, ledger.forgotten_names):
+        for group in (
+            ledger.removed_members,
+            ledger.with_data,
+            ledger.readers,
+            ledger.forgotten_names,
+        ):
             group.discard(name)
 
 
-def _reuse_generation(ledger: Books, record: Record) -> None:
+def _reuse_generation(ledger: Ledger, record: Record) -> None:
     """Drop a forgotten attempt once `record` has chosen another seed for its generation."""
     generation = _seed_generation(record)
     if generation in ledger.forgotten_generations:
         ledger.forgotten_generations.remove(generation)
-        ledger.restores.in_force.discard(generation)
+        ledger.restores.ever_current.discard(generation)
         for attempts in (ledger.seeds, ledger.restores.attempts, ledger.restores.restored):
             attempts.pop(generation, None)
 
@@ -128,7 +135,7 @@ def _seed_generation(record: Record) -> int:
     return 0
 
 
-def _follow_framework(ledger: Books, record: Record) -> None:
+def _follow_framework(ledger: Ledger, record: Record) -> None:
     """Switch to the names and generations of the record's framework once it has members."""
     if not _current_and_former_members(record) or record.framework_id == ledger.framework_id:
         return
@@ -144,5 +151,5 @@ def _follow_framework(ledger: Books, record: Record) -> None:
     ledger.framework_id = record.framework_id
 
 
-def _framework_fields(ledger: Books) -> dict[str, Any]:
+def _framework_fields(ledger: Ledger) -> dict[str, Any]:
     return {name: getattr(ledger, name) for name in PER_FRAMEWORK}

@@ -18,17 +18,17 @@ from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import why
 from etcdmesos.protocol.member_spec import MemberSpec
-from etcdmesos.simulation.facts import NAMESAKE, EtcdStarted, Released, Stepped, Stored
+from etcdmesos.simulation.facts import NAMESAKE, CommandSent, EtcdStarted, Stepped, Stored
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, most_members, oracle
-from etcdmesos.simulation.oracles.told import FRESH_INTERVALS, Told
+from etcdmesos.simulation.oracles.books import Ledger, member_limit, oracle
+from etcdmesos.simulation.oracles.knowledge import FRESH_INTERVALS, SchedulerKnowledge
 
 
 @oracle(Invariant.NAMES, Stored)
-def names_are_used_once(ledger: Books, fact: Stored) -> Iterator[str]:
+def names_are_used_once(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a member's name belongs to one generation for ever, and counters never go back."""
     record = fact.record
-    before = ledger.durable
+    before = ledger.saved_record
     for member in record.members:
         previous = ledger.generation_of.get(member.name, member.generation)
         if previous != member.generation and not _is_committed_seed(before, record, member.name):
@@ -40,7 +40,7 @@ def names_are_used_once(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.NAMES, Stored)
-def rebuilt_records_fit_what_runs(ledger: Books, fact: Stored) -> Iterator[str]:
+def rebuilt_records_fit_what_runs(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check a rebuilt record against the running etcd processes, since it has no predecessor.
 
     It must not call any of them dead, or give their names to new members.
@@ -48,7 +48,7 @@ def rebuilt_records_fit_what_runs(ledger: Books, fact: Stored) -> Iterator[str]:
     if not ledger.is_rebuild(fact):
         return
     ended = {task.executor_id for m in fact.record.members for task in m.tasks if task.ended}
-    for executor, running in ledger.running.items():
+    for executor, running in ledger.running_etcds.items():
         if executor in ended:
             yield f"the rebuilt record says that {executor} has exited, but its etcd runs"
         if task_number(running.member) >= fact.record.next_member:
@@ -62,15 +62,15 @@ def _is_committed_seed(before: Record | None, after: Record, name: str) -> bool:
 
 
 @oracle(Invariant.NAMES, Stored)
-def the_removed_stay_out(ledger: Books, fact: Stored) -> Iterator[str]:
+def the_removed_stay_out(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a member that has left the record never returns, and its name is not reused."""
     for member in fact.record.members:
-        if member.name in ledger.left:
+        if member.name in ledger.removed_members:
             yield f"{member.name} was removed, but is a member again"
 
 
 @oracle(Invariant.NAMES, EtcdStarted)
-def data_belongs_to_one_member(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def data_belongs_to_one_member(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that members and data directories match one to one, and that no two generations share a
     cluster token."""
     directory = ledger.directory_of.get(fact.member, fact.directory)
@@ -85,7 +85,7 @@ def data_belongs_to_one_member(ledger: Books, fact: EtcdStarted) -> Iterator[str
 
 
 @oracle(Invariant.NAMES, EtcdStarted)
-def members_keep_their_data(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def members_keep_their_data(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that a member that has had data never starts empty in a new task.
 
     It would have forgotten its votes.
@@ -95,27 +95,27 @@ def members_keep_their_data(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
 
 
 @oracle(Invariant.NAMES, EtcdStarted)
-def one_etcd_per_member(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def one_etcd_per_member(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no two tasks run one member at the same time."""
-    for executor, running in ledger.running.items():
+    for executor, running in ledger.running_etcds.items():
         if running.member == fact.member and executor != fact.executor:
             yield f"{fact.executor} and {executor} both run {fact.member}"
 
 
 @oracle(Invariant.NAMES, EtcdStarted)
-def removed_members_stay_away(_ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def removed_members_stay_away(_ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that an etcd that said it was removed from its cluster is never started again."""
     if fact.removed:
         yield f"{fact.member} was removed from its cluster and is started again"
 
 
 @oracle(Invariant.ONE_CHANGE, Stored)
-def one_change_at_a_time(ledger: Books, fact: Stored) -> Iterator[str]:
+def one_change_at_a_time(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that saved membership changes never overlap, and that there is at most one learner."""
     learners = [m.name for m in fact.record.members if m.role is Role.LEARNER]
     if len(learners) > 1:
         yield f"{' and '.join(learners)} join at the same time"
-    before = ledger.durable.change if ledger.durable else None
+    before = ledger.saved_record.change if ledger.saved_record else None
     after = fact.record.change
     if before is not None and after is not None and before.member != after.member:
         in_progress = f"{before.kind.value} of {before.member}"
@@ -123,13 +123,13 @@ def one_change_at_a_time(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.REPLACED, Stored)
-def members_leave_the_list_first(ledger: Books, fact: Stored) -> Iterator[str]:
+def members_leave_the_list_first(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a member leaves the record only after etcd's member list was read without it.
 
     This applies once the cluster has served.
     """
-    before = ledger.durable
-    knowledge = ledger.to(fact.process)
+    before = ledger.saved_record
+    knowledge = ledger.knowledge_of(fact.process)
     if before is None or not before.served or before.generation != fact.record.generation:
         return  # after a reseed, no member list has the old members
     if before.restore is not None or fact.record.restore is not None:
@@ -137,22 +137,24 @@ def members_leave_the_list_first(ledger: Books, fact: Stored) -> Iterator[str]:
     for member in before.members:
         if fact.record.member(member.name) is not None:
             continue
-        if knowledge.listing is None or not knowledge.listing_stands:
+        if knowledge.member_list is None or not knowledge.member_list_current:
             yield f"{member.name} leaves the record before etcd's member list was read"
             continue
-        at_address = knowledge.listing.by_peer_url(member.peer_url)
+        at_address = knowledge.member_list.by_peer_url(member.peer_url)
         # An outdated record can have a removed member whose address a later member has taken.
         address_reused = at_address is not None and at_address.name in ledger.forgotten_names
-        if knowledge.listing.by_id(member.id) or (at_address is not None and not address_reused):
+        if knowledge.member_list.by_id(member.id) or (
+            at_address is not None and not address_reused
+        ):
             yield f"{member.name} leaves the record while etcd lists it"
 
 
 @oracle(Invariant.SIZE, Stored)
-def members_are_few_and_apart(ledger: Books, fact: Stored) -> Iterator[str]:
+def members_are_few_and_apart(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the record stays within `member_limit`, and that members do not share a port, or
     an agent where that is forbidden."""
     members = fact.record.members
-    if len(members) > most_members(fact.record, ledger.durable):
+    if len(members) > member_limit(fact.record, ledger.saved_record):
         yield (
             f"the record has {len(members)} members, "
             f"but the cluster size is {fact.record.target_size}"
@@ -166,8 +168,8 @@ def members_are_few_and_apart(ledger: Books, fact: Stored) -> Iterator[str]:
         yield "one port of an agent is assigned twice"
 
 
-@oracle(Invariant.SIZE, Released)
-def launches_stay_within_the_size(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.SIZE, CommandSent)
+def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a launch, with the tasks that may be running, fits the size and shares no
     agent."""
     record = ledger.record_of(fact.process)
@@ -176,13 +178,13 @@ def launches_stay_within_the_size(ledger: Books, fact: Released) -> Iterator[str
     specs = [MemberSpec.from_json(task.data) for task in fact.command.tasks]
     if all(spec.restores and spec.data_from for spec in specs):
         return  # they keep the data of former members, and never start etcd on it
-    dead = ledger.to(fact.process).dead
+    dead = ledger.knowledge_of(fact.process).reported_dead
     recorded = {task.id for member in record.members for task in member.tasks}
     pending = {task.id for task in fact.command.tasks}
     may_run = {
         task_id for task_id in recorded if task_id in ledger.launched and task_id not in dead
     } | pending
-    limit = most_members(record, record)
+    limit = member_limit(record, record)
     if len({task_id.rpartition("-")[0] for task_id in may_run}) > limit:
         yield f"{len(may_run)} tasks may run: {', '.join(sorted(may_run))}"
     agents = [ledger.agent_of[task_id] for task_id in may_run - pending]
@@ -192,13 +194,15 @@ def launches_stay_within_the_size(ledger: Books, fact: Released) -> Iterator[str
 
 
 @oracle(Invariant.SIZE, EtcdStarted)
-def etcds_are_apart(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no two etcd processes of members really run on one host."""
-    members = {m.name for m in ledger.durable.members} if ledger.durable is not None else set()
+    members = (
+        {m.name for m in ledger.saved_record.members} if ledger.saved_record is not None else set()
+    )
     if not ledger.settings.single_instance_per_agent or fact.member not in members:
         return
     host = fact.directory.partition(":")[0]
-    for executor, running in ledger.running.items():
+    for executor, running in ledger.running_etcds.items():
         # A removed member does not count, although its etcd may not have exited yet.
         if running.member not in members:
             continue
@@ -211,9 +215,9 @@ def etcds_are_apart(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
 
 
 @oracle(Invariant.BOOTSTRAP, Stored)
-def served_is_for_ever(ledger: Books, fact: Stored) -> Iterator[str]:
+def served_is_for_ever(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that `served` is never reset, and that only a seed changes the generation after it."""
-    before, after = ledger.durable, fact.record
+    before, after = ledger.saved_record, fact.record
     if before is None or not before.served:
         return
     if not after.served:
@@ -233,7 +237,7 @@ def _seeding_generations(record: Record) -> Iterator[int]:
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
-def serving_is_noted(_ledger: Books, fact: Stepped) -> Iterator[str]:
+def serving_is_noted(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that the step that sees a member of the recorded cluster serve records that it has
     served."""
     event = fact.event
@@ -249,7 +253,7 @@ def serving_is_noted(_ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.BOOTSTRAP, EtcdStarted)
-def nothing_grows_beside_written_data(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no new cluster starts after a write was acknowledged, except from a saved seed.
 
     No member may bootstrap another cluster then.
@@ -258,7 +262,7 @@ def nothing_grows_beside_written_data(ledger: Books, fact: EtcdStarted) -> Itera
         return  # another framework's member may restart once more after its teardown
     known_cluster = any(
         fact.generation in attempts
-        for attempts in (ledger.seeds, ledger.flips, ledger.restores.attempts)
+        for attempts in (ledger.seeds, ledger.committed_reseeds, ledger.restores.attempts)
     )
     known_cluster = known_cluster or fact.token in ledger.generation_of_token
     for key, write in ledger.acknowledged.items():
@@ -270,7 +274,7 @@ def nothing_grows_beside_written_data(ledger: Books, fact: EtcdStarted) -> Itera
 
 
 @oracle(Invariant.BOOTSTRAP, EtcdStarted)
-def awaited_clusters_are_not_replaced(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def awaited_clusters_are_not_replaced(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no cluster is bootstrapped if the first scheduler was started to adopt one.
 
     The flags of later schedulers make no difference.
@@ -287,13 +291,13 @@ def _launches_without_data(fact: Stepped) -> bool:
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
-def looks_around_before_a_bootstrap(ledger: Books, fact: Stepped) -> Iterator[str]:
+def looks_around_before_a_bootstrap(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that the master's state rules out an existing cluster before a bootstrap.
 
     All agents must have re-registered, and no framework of the same name may have tasks.  The state
     must show the scheduler's own framework, because otherwise it hides the others too.
     """
-    state = ledger.to(fact.process).state
+    state = ledger.knowledge_of(fact.process).master_state
     recorded_members = (*fact.before.record.members, *fact.before.record.lost_members)
     # With recorded members, the launch is a replacement or a restore, and not a bootstrap.
     if not _launches_without_data(fact) or state is None or recorded_members:
@@ -308,12 +312,12 @@ def looks_around_before_a_bootstrap(ledger: Books, fact: Stepped) -> Iterator[st
             yield f"a bootstrap starts although framework {framework.id} has tasks"
 
 
-TARGET_AWAITED = 60.0
+TARGET_WAIT_SECONDS = 60.0
 """A new cluster waits at least this many seconds for a target that gives no list."""
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
-def no_bootstrap_beside_backups(ledger: Books, fact: Stepped) -> Iterator[str]:
+def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that no cluster starts empty, or reuses -restore-from, beside an earlier one's backup.
 
     This covers backups with the same framework name, unless their cluster was uninstalled, restored
@@ -321,13 +325,13 @@ def no_bootstrap_beside_backups(ledger: Books, fact: Stepped) -> Iterator[str]:
     """
     if not (start := _describe_new_cluster(ledger, fact)):
         return
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     framework_name = fact.before.settings.framework_name
     if knowledge.catalogue is not None:
         backups = knowledge.catalogue.backups
         ended_origins = set(knowledge.catalogue.uninstalled)
-    elif fact.now < knowledge.listing_asked_at + TARGET_AWAITED:
-        backups = tuple(ledger.restores.counting.values())
+    elif fact.now < knowledge.catalogue_requested_at + TARGET_WAIT_SECONDS:
+        backups = tuple(ledger.restores.verified_backups.values())
         ended_origins = set()
     else:
         return
@@ -342,7 +346,7 @@ def no_bootstrap_beside_backups(ledger: Books, fact: Stepped) -> Iterator[str]:
             yield f"{start} beside backup {backup.name}"
 
 
-def _describe_new_cluster(ledger: Books, fact: Stepped) -> str:
+def _describe_new_cluster(ledger: Ledger, fact: Stepped) -> str:
     """Describe the cluster that this step starts without a new request, or return ""."""
     before = fact.before.record
     record = fact.step.model.record
@@ -358,7 +362,7 @@ def _describe_new_cluster(ledger: Books, fact: Stepped) -> str:
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
-def only_the_hopeless_are_given_up(ledger: Books, fact: Stepped) -> Iterator[str]:
+def only_the_hopeless_are_given_up(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a bootstrap is abandoned only if no quorum ever started, or all members died
     before serving."""
     old, new = fact.before.record, fact.step.model.record
@@ -372,11 +376,11 @@ def only_the_hopeless_are_given_up(ledger: Books, fact: Stepped) -> Iterator[str
     if old.restore is not None or leaving[0].name in {m.name for m in new.lost_members}:
         # A restore drops its own attempt's member, and moves the others to `lost_members`.
         return
-    knowledge = ledger.to(fact.process)
-    if old.served or old.cluster_token in knowledge.serving:
+    knowledge = ledger.knowledge_of(fact.process)
+    if old.served or old.cluster_token in knowledge.served_tokens:
         yield f"{leaving[0].name} is abandoned, although the cluster has served"
     tasks = [{task.id for task in m.tasks} for m in old.members]
-    if not all(ids <= knowledge.dead for ids in tasks):
+    if not all(ids <= knowledge.reported_dead for ids in tasks):
         started = _count_started_members(tasks, knowledge)
         recorded = sum(m.step in (Step.JOINING, Step.VOTER) for m in old.members)
         if max(started, recorded) >= quorum(len(old.members)):
@@ -386,7 +390,9 @@ def only_the_hopeless_are_given_up(ledger: Books, fact: Stepped) -> Iterator[str
             )
 
 
-def _count_started_members(task_ids_per_member: list[set[str]], knowledge: Told) -> int:
+def _count_started_members(
+    task_ids_per_member: list[set[str]], knowledge: SchedulerKnowledge
+) -> int:
     return sum(bool(ids & knowledge.started) for ids in task_ids_per_member)
 
 
@@ -394,7 +400,7 @@ def _count_started_members(task_ids_per_member: list[set[str]], knowledge: Told)
 
 
 @oracle(Invariant.OUTSIDE, Stored)
-def nothing_is_seeded_beside_outsiders(_ledger: Books, fact: Stored) -> Iterator[str]:
+def nothing_is_seeded_beside_outsiders(_ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that no seed member is recorded while an external member votes, unless it was declared
     dead."""
     reseed = fact.record.reseed
@@ -404,8 +410,8 @@ def nothing_is_seeded_beside_outsiders(_ledger: Books, fact: Stored) -> Iterator
         yield f"{reseed.seed} is chosen as the seed member, but {name} may serve the old cluster"
 
 
-@oracle(Invariant.OUTSIDE, Released)
-def the_last_outsider_stays(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.OUTSIDE, CommandSent)
+def the_last_outsider_stays(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that the last external member stays until the operator confirms the move or its
     removal, because clients may know no other address."""
     record = ledger.record_of(fact.process)
@@ -422,11 +428,11 @@ def the_last_outsider_stays(ledger: Books, fact: Released) -> Iterator[str]:
 
 
 @oracle(Invariant.OUTSIDE, Stored)
-def outsiders_are_exchanged_one_by_one(ledger: Books, fact: Stored) -> Iterator[str]:
+def outsiders_are_exchanged_one_by_one(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that no member is added while there are too many voters: external members leave
     first."""
     record = fact.record
-    before = ledger.durable
+    before = ledger.saved_record
     if before is None or not _external_voters(record):
         return
     voters = sum(member.role is Role.VOTER for member in record.members)
@@ -450,18 +456,18 @@ def _external_voters(record: Record) -> list[str]:
 # Oracles on the reported health.  They use the scheduler's events, not its own assessment.
 
 
-SAMPLE = 64
+SAMPLE_EVERY_STEPS = 64
 """Status reports are checked once in this many steps, and whenever the phase changes."""
 
 
 @oracle(Invariant.HEALTHY, Stepped)
-def healthy_is_seen(ledger: Books, fact: Stepped) -> Iterator[str]:
+def healthy_is_seen(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that the phase is healthy only if all members recently served under one leader, and a
     quorum recently committed."""
     model = fact.step.model
     if model.phase != "healthy":
         return
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     size = model.record.target_size
     agreeing = _count_agreeing_members(model, knowledge, ledger, fact.now)
     if agreeing < size:
@@ -471,12 +477,12 @@ def healthy_is_seen(ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.HEALTHY, Stepped)
-def serving_is_seen(ledger: Books, fact: Stepped) -> Iterator[str]:
+def serving_is_seen(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that /healthz succeeds only if a quorum was recently seen serving and committing."""
     if not _is_sampled(ledger, fact, "serving_is_seen"):
         return
     model = fact.step.model
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     serving, line = report.health(model, fact.now)
     if not serving:
         return
@@ -489,7 +495,7 @@ def serving_is_seen(ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.WHY, Stepped)
-def it_says_why(ledger: Books, fact: Stepped) -> Iterator[str]:
+def it_says_why(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that why() returns one line, the stats are valid JSON, and /healthz has a message."""
     if not _is_sampled(ledger, fact, "it_says_why"):
         return
@@ -501,25 +507,27 @@ def it_says_why(ledger: Books, fact: Stepped) -> Iterator[str]:
         yield "/healthz returns an empty message"
 
 
-def _is_sampled(ledger: Books, fact: Stepped, name: str) -> bool:
+def _is_sampled(ledger: Ledger, fact: Stepped, name: str) -> bool:
     """Return whether the oracle `name` should check this step."""
     changed = fact.step.model.phase != fact.before.phase
-    return changed or ledger.checks[name] % SAMPLE == 1
+    return changed or ledger.checks[name] % SAMPLE_EVERY_STEPS == 1
 
 
-def _count_agreeing_members(model: Model, knowledge: Told, ledger: Books, now: float) -> int:
+def _count_agreeing_members(
+    model: Model, knowledge: SchedulerKnowledge, ledger: Ledger, now: float
+) -> int:
     """Return the size of the largest group of members that recently served under one leader."""
     max_age = FRESH_INTERVALS * ledger.settings.probe_interval + 1e-6
     votes: Counter[tuple[str, str]] = Counter()
     for member in model.record.members:
-        probe = knowledge.seen.get(member.name)
-        dead = any(task.id in knowledge.proven for task in member.tasks)
+        probe = knowledge.last_probes.get(member.name)
+        dead = any(task.id in knowledge.proven_dead for task in member.tasks)
         if probe is None or dead or now - probe.at > max_age or not probe.health.serving_voter:
             continue
         votes[probe.health.cluster_id, probe.health.leader] += 1
     return max(votes.values(), default=0)
 
 
-def _committed_recently(knowledge: Told, ledger: Books, now: float) -> bool:
+def _committed_recently(knowledge: SchedulerKnowledge, ledger: Ledger, now: float) -> bool:
     max_age = FRESH_INTERVALS * ledger.settings.probe_interval + 1e-6
     return knowledge.progress_at is not None and now - knowledge.progress_at <= max_age

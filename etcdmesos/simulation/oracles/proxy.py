@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import ProxyAwaited, ProxyServed, Stored
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
+from etcdmesos.simulation.oracles.books import Ledger, oracle
 
-SERVES_WITHIN = 90.0
+SERVES_WITHIN_SECONDS = 90.0
 """A request to a silent master takes 40 s, and the proxy repeats it up to 30 s later."""
 
 
 @oracle(Invariant.PROXY, ProxyServed, Stored)
-def a_proxy_serves_only_its_cluster(ledger: Books, fact: ProxyServed | Stored) -> Iterator[str]:
+def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) -> Iterator[str]:
     """Check that no write through the proxy reaches another framework's cluster, a seed that is
     then abandoned, or a cluster whose successor this proxy has already served."""
     if isinstance(fact, Stored):
@@ -27,7 +27,7 @@ def a_proxy_serves_only_its_cluster(ledger: Books, fact: ProxyServed | Stored) -
         yield f"the proxy has gone back from cluster {previous} to the replaced {fact.cluster}"
 
 
-def _abandoned_seeds(ledger: Books, saved: str) -> Iterator[str]:
+def _abandoned_seeds(ledger: Ledger, saved: str) -> Iterator[str]:
     """Report the served seeds that never became current, once a later cluster is saved."""
     for cluster in sorted(ledger.proxy.served.difference(ledger.proxy.committed)):
         beginning = ledger.data.clusters[cluster]
@@ -36,10 +36,10 @@ def _abandoned_seeds(ledger: Books, saved: str) -> Iterator[str]:
 
 
 @oracle(Invariant.PROXY, ProxyAwaited)
-def a_proxy_serves_when_its_cluster_does(_ledger: Books, fact: ProxyAwaited) -> Iterator[str]:
+def a_proxy_serves_when_its_cluster_does(_ledger: Ledger, fact: ProxyAwaited) -> Iterator[str]:
     """Check that writes through the proxy reach the current cluster within 90 s, if that cluster
     serves, and either the scheduler or the master's state identifies it."""
-    if fact.seconds > SERVES_WITHIN:
+    if fact.seconds > SERVES_WITHIN_SECONDS:
         yield (
             f"cluster {fact.cluster} has served for {fact.seconds:.0f} s, but not through the "
             f"proxy: {fact.why or 'its last lookup succeeded'}"

@@ -17,66 +17,66 @@ from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner,
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role
 from etcdmesos.protocol.member_spec import DRAINING, MemberSpec
-from etcdmesos.simulation.facts import EndedByKill, MembersChanged, Released, Stepped, Stored
+from etcdmesos.simulation.facts import CommandSent, EndedByKill, MembersChanged, Stepped, Stored
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.told import (
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.knowledge import (
     FRESH_INTERVALS,
-    RECONFIGURES,
-    Reconfigures,
+    MEMBERSHIP_COMMANDS,
+    MembershipCommand,
     readdressed_members,
 )
 
-KINDS: dict[type[Reconfigures], ChangeKind] = {
+KINDS: dict[type[MembershipCommand], ChangeKind] = {
     AddLearner: ChangeKind.ADD,
     PromoteLearner: ChangeKind.PROMOTE,
     RemoveMember: ChangeKind.REMOVE,
 }
 
 
-@oracle(Invariant.ONE_CHANGE, Released)
-def one_change_is_under_way(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.ONE_CHANGE, CommandSent)
+def one_change_is_under_way(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that no membership change is requested while another one is in progress."""
-    knowledge = ledger.to(fact.process)
-    if isinstance(fact.command, RECONFIGURES) and knowledge.changing is not None:
+    knowledge = ledger.knowledge_of(fact.process)
+    if isinstance(fact.command, MEMBERSHIP_COMMANDS) and knowledge.pending_change is not None:
         yield (
             f"{_describe(fact.command)} while an earlier change is in progress "
-            f"({_describe(knowledge.changing)})"
+            f"({_describe(knowledge.pending_change)})"
         )
 
 
-@oracle(Invariant.ONE_CHANGE, Released)
-def changes_follow_a_reading(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.ONE_CHANGE, CommandSent)
+def changes_follow_a_reading(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a scheduler reads the member list between two changes, and never requests a change
     that the list already shows."""
     command = fact.command
-    knowledge = ledger.to(fact.process)
-    if not isinstance(command, RECONFIGURES) or knowledge.changing is not None:
+    knowledge = ledger.knowledge_of(fact.process)
+    if not isinstance(command, MEMBERSHIP_COMMANDS) or knowledge.pending_change is not None:
         return
-    if knowledge.listing is None or not knowledge.listing_stands:
+    if knowledge.member_list is None or not knowledge.member_list_current:
         yield f"{_describe(command)}, but the member list was not read since the last change"
     elif isinstance(command, AddLearner):
-        if knowledge.listing.by_peer_url(command.peer_url) is not None:
+        if knowledge.member_list.by_peer_url(command.peer_url) is not None:
             yield f"{_describe(command)}, but {command.peer_url} is already listed"
-    elif knowledge.listing.by_id(command.id) is None:
+    elif knowledge.member_list.by_id(command.id) is None:
         yield f"{_describe(command)}, but {command.id} is not in the member list"
 
 
 @oracle(Invariant.ONE_CHANGE, Stored)
-def the_unstarted_come_first(ledger: Books, fact: Stored) -> Iterator[str]:
+def the_unstarted_come_first(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that no change begins while etcd lists a member that has never started.
 
     Only the removal of such a member, or of a stalled learner, is allowed.
     """
     change = fact.record.change
-    knowledge = ledger.to(fact.process)
-    previous_change = ledger.durable.change if ledger.durable is not None else None
-    if change is None or change == previous_change or knowledge.listing is None:
+    knowledge = ledger.knowledge_of(fact.process)
+    previous_change = ledger.saved_record.change if ledger.saved_record is not None else None
+    if change is None or change == previous_change or knowledge.member_list is None:
         return
-    responding_ids = {probe.health.member_id for probe in knowledge.seen.values()}
+    responding_ids = {probe.health.member_id for probe in knowledge.last_probes.values()}
     unstarted = [
         listed
-        for listed in knowledge.listing.members
+        for listed in knowledge.member_list.members
         if not listed.name and listed.id not in responding_ids
     ]
     if change.kind is ChangeKind.PROMOTE:
@@ -84,7 +84,7 @@ def the_unstarted_come_first(ledger: Books, fact: Stored) -> Iterator[str]:
             listed for listed in unstarted if listed.id != change.id
         ]  # see `learners_have_caught_up`
     if change.kind is ChangeKind.REMOVE:
-        entry = knowledge.listing.by_id(change.id)
+        entry = knowledge.member_list.by_id(change.id)
         if entry is None or not entry.name or entry.learner:
             return
     if unstarted:
@@ -93,14 +93,14 @@ def the_unstarted_come_first(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.LEARNERS, MembersChanged)
-def members_join_as_learners(_ledger: Books, fact: MembersChanged) -> Iterator[str]:
+def members_join_as_learners(_ledger: Ledger, fact: MembersChanged) -> Iterator[str]:
     """Check that every member that a scheduler adds is a learner."""
     if fact.kind == "add" and not fact.learner and not fact.by_hand:
         yield f"{fact.member} was added as a voter"
 
 
-@oracle(Invariant.LEARNERS, Released, MembersChanged)
-def learners_have_caught_up(ledger: Books, fact: Released | MembersChanged) -> Iterator[str]:
+@oracle(Invariant.LEARNERS, CommandSent, MembersChanged)
+def learners_have_caught_up(ledger: Ledger, fact: CommandSent | MembersChanged) -> Iterator[str]:
     """Check that a promotion is requested and applied only for a learner that has caught up.
 
     The scheduler cannot know what was committed after the voters' last responses.
@@ -110,36 +110,36 @@ def learners_have_caught_up(ledger: Books, fact: Released | MembersChanged) -> I
             yield f"{fact.member} is a voter, but has not caught up"
     elif isinstance(fact.command, PromoteLearner):
         learner = fact.command.id
-        knowledge = ledger.to(fact.process)
+        knowledge = ledger.knowledge_of(fact.process)
         if learner not in ledger.caught_up and not knowledge.saw_catch_up(learner):
             yield f"{_describe(fact.command)}, but the learner has not caught up"
 
 
-@oracle(Invariant.LEARNERS, Released)
-def the_dead_leave_first(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.LEARNERS, CommandSent)
+def the_dead_leave_first(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that no addition begins while etcd lists a voter that is known to be dead."""
     command = fact.command
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     record = ledger.record_of(fact.process)
-    if not isinstance(command, AddLearner) or record is None or knowledge.listing is None:
+    if not isinstance(command, AddLearner) or record is None or knowledge.member_list is None:
         return
     if command.member in knowledge.added:
         return  # this is a retry, and a voter may have died since the first attempt
     for member in record.members:
         ids = {task.id for task in member.tasks}
-        if member.role is Role.VOTER and ids and ids <= knowledge.proven:
-            entry = knowledge.listing.by_peer_url(member.peer_url)
+        if member.role is Role.VOTER and ids and ids <= knowledge.proven_dead:
+            entry = knowledge.member_list.by_peer_url(member.peer_url)
             if entry is not None and not entry.learner:
                 yield f"{_describe(command)} while the dead member {member.name} is still a voter"
 
 
-@oracle(Invariant.LEARNERS, Released)
-def removals_leave_a_quorum(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.LEARNERS, CommandSent)
+def removals_leave_a_quorum(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that the voters that were just seen serving are a quorum without the one that is
     removed."""
     command = fact.command
-    knowledge = ledger.to(fact.process)
-    member_list = knowledge.listing
+    knowledge = ledger.knowledge_of(fact.process)
+    member_list = knowledge.member_list
     if not isinstance(command, RemoveMember) or member_list is None:
         return
     entry = member_list.by_id(command.id)
@@ -156,11 +156,11 @@ def removals_leave_a_quorum(ledger: Books, fact: Released) -> Iterator[str]:
         )
 
 
-@oracle(Invariant.LEARNERS, Released)
-def learners_start_when_listed(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.LEARNERS, CommandSent)
+def learners_start_when_listed(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a joining member is launched only after etcd's member list was read with it."""
     command = fact.command
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     record = ledger.record_of(fact.process)
     if not isinstance(command, Launch) or record is None:
         return
@@ -170,17 +170,17 @@ def learners_start_when_listed(ledger: Books, fact: Released) -> Iterator[str]:
             continue
         if MemberSpec.from_json(task.data).data_from:
             continue  # it joined earlier, and restarts with its data
-        if knowledge.listing is None or not knowledge.listing_stands:
+        if knowledge.member_list is None or not knowledge.member_list_current:
             yield f"{task.id} is launched before the member list was checked for {member.name}"
-        elif knowledge.listing.by_peer_url(member.peer_url) is None:
+        elif knowledge.member_list.by_peer_url(member.peer_url) is None:
             yield f"{task.id} is launched, but {member.name} is not listed"
 
 
 @oracle(Invariant.SIZE, MembersChanged)
-def the_list_stays_within_the_size(ledger: Books, fact: MembersChanged) -> Iterator[str]:
+def the_list_stays_within_the_size(ledger: Ledger, fact: MembersChanged) -> Iterator[str]:
     """Check that no addition that a scheduler asked for makes etcd's list longer than the cluster's
     size."""
-    size = max(ledger.most_members, ledger.settings.cluster_size)
+    size = max(ledger.highest_member_limit, ledger.settings.cluster_size)
     if fact.kind == "add" and not fact.by_hand and fact.listed > size:
         yield (
             f"etcd lists {fact.listed} members including {fact.member}, "
@@ -188,12 +188,12 @@ def the_list_stays_within_the_size(ledger: Books, fact: MembersChanged) -> Itera
         )
 
 
-@oracle(Invariant.INTENT, Released)
-def changes_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.INTENT, CommandSent)
+def changes_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a membership change is requested only after it was saved in the record."""
     command = fact.command
     record = ledger.record_of(fact.process)
-    if not isinstance(command, RECONFIGURES) or record is None:
+    if not isinstance(command, MEMBERSHIP_COMMANDS) or record is None:
         return
     change = record.change
     if change is None:
@@ -209,19 +209,19 @@ def changes_are_on_record(ledger: Books, fact: Released) -> Iterator[str]:
         yield f"{_describe(command)}, but the record has {change.id or 'no id'}"
 
 
-@oracle(Invariant.REPLACED, Released)
-def only_the_failed_are_removed(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.REPLACED, CommandSent)
+def only_the_failed_are_removed(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a voter is removed only if it is dead, readdressed, corrupt, surplus or absent.
 
     Absent means not seen in a quorum for -member-timeout.  A few seconds are enough if Mesos
     reports its task as terminal, or its agent has unregistered.
     """
     command = fact.command
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     record = ledger.record_of(fact.process)
-    if not isinstance(command, RemoveMember) or knowledge.listing is None:
+    if not isinstance(command, RemoveMember) or knowledge.member_list is None:
         return
-    entry = knowledge.listing.by_id(command.id)
+    entry = knowledge.member_list.by_id(command.id)
     if entry is None or entry.learner or not entry.name:
         return
     member = record.member(command.member) if record is not None else None
@@ -231,62 +231,62 @@ def only_the_failed_are_removed(ledger: Books, fact: Released) -> Iterator[str]:
     if member.name in readdressed_members(record):
         return
     ids = {task.id for task in member.tasks}
-    dead = bool(ids) and ids <= knowledge.proven  # an external member has no tasks
+    dead = bool(ids) and ids <= knowledge.proven_dead  # an external member has no tasks
     if dead or _counts_as_corrupt(ledger, fact, member) or _removes_surplus_member(ledger, fact):
         return
-    presumed_dead = bool(ids) and ids <= knowledge.dead | knowledge.abandoned
+    presumed_dead = bool(ids) and ids <= knowledge.reported_dead | knowledge.abandoned
     timeout = ledger.settings.probe_patience if presumed_dead else ledger.settings.member_timeout
-    served_at = knowledge.together.get(member.name)
+    served_at = knowledge.in_quorum_at.get(member.name)
     if served_at is not None and knowledge.now - served_at < timeout - 0.001:
         yield f"{_describe(command)}, but the member served {knowledge.now - served_at:.1f} s ago"
 
 
-@oracle(Invariant.SERVING, Released)
-def the_serving_stay(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.SERVING, CommandSent)
+def the_serving_stay(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a member that answered its last probe as part of a quorum is not removed, whatever
     Mesos reports, unless it is corrupt, has exited or has been replaced."""
     command = fact.command
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     record = ledger.record_of(fact.process)
     if record is None or not isinstance(command, RemoveMember):
         return
     member = record.member(command.member)
     if (
         member is None
-        or member.name not in knowledge.words
+        or member.name not in knowledge.current_probes
         or _counts_as_corrupt(ledger, fact, member)
     ):
         return
     ids = {task.id for task in member.tasks}
-    if (ids and ids <= knowledge.proven) or _removes_surplus_member(ledger, fact):
+    if (ids and ids <= knowledge.proven_dead) or _removes_surplus_member(ledger, fact):
         return
     limit = FRESH_INTERVALS * ledger.settings.probe_interval
-    if knowledge.now - knowledge.together.get(member.name, -limit) < limit:
+    if knowledge.now - knowledge.in_quorum_at.get(member.name, -limit) < limit:
         yield f"{_describe(command)}, but the member is serving"
 
 
-def _counts_as_corrupt(ledger: Books, fact: Released, member: Member) -> bool:
+def _counts_as_corrupt(ledger: Ledger, fact: CommandSent, member: Member) -> bool:
     """Return whether the member is marked as corrupt, or, without comparisons, has etcd's alarm.
 
     `only_the_damaged_are_marked` checks the mark itself.
     """
     if ledger.settings.compare_interval:
         return member.corrupt
-    return member.id in ledger.to(fact.process).corrupt_alarms()
+    return member.id in ledger.knowledge_of(fact.process).corrupt_alarms()
 
 
-def _removes_surplus_member(ledger: Books, fact: Released) -> bool:
+def _removes_surplus_member(ledger: Ledger, fact: CommandSent) -> bool:
     """Return whether the removal is planned, and leaves the full cluster size serving."""
     record = ledger.record_of(fact.process)
     command = fact.command
     if record is None or record.change is None or not record.change.planned:
         return False
     assert isinstance(command, RemoveMember)
-    others = ledger.to(fact.process).serving_ids(ledger.settings) - {command.id}
+    others = ledger.knowledge_of(fact.process).serving_ids(ledger.settings) - {command.id}
     return len(others) >= record.target_size
 
 
-def _describe(command: Reconfigures) -> str:
+def _describe(command: MembershipCommand) -> str:
     member = command.member or (command.id if isinstance(command, RemoveMember) else "")
     return f"the scheduler asks to {KINDS[type(command)].value} {member}"
 
@@ -294,19 +294,22 @@ def _describe(command: Reconfigures) -> str:
 # Oracles on planned work: drained agents, maintenance, and rollouts that are undone.
 
 
-CHANGING = ("healthy", "degraded", "reconfiguring")
+REPLACEMENT_PHASES = ("healthy", "degraded", "reconfiguring")
 """The phases in which the scheduler replaces members."""
 
 
 @oracle(Invariant.DRAINED, EndedByKill)
-def the_drained_serve_on(ledger: Books, fact: EndedByKill) -> Iterator[str]:
+def the_drained_serve_on(ledger: Ledger, fact: EndedByKill) -> Iterator[str]:
     """Check that no executor ends its task for a KILL that no scheduler has asked for."""
-    if not any(fact.executor in knowledge.asked for knowledge in ledger.told.values()):
+    if not any(
+        fact.executor in knowledge.last_kill_at
+        for knowledge in ledger.knowledge_by_process.values()
+    ):
         yield f"{fact.executor} exits, but no scheduler has requested that"
 
 
 @oracle(Invariant.DRAINED, Stepped)
-def drains_are_heard(_ledger: Books, fact: Stepped) -> Iterator[str]:
+def drains_are_heard(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a member whose executor reports a drain is marked to leave, unless its task is
     already stopping."""
     event = fact.event
@@ -327,11 +330,11 @@ def drains_are_heard(_ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.MAINTENANCE, Stepped)
-def machines_are_left_in_time(ledger: Books, fact: Stepped) -> Iterator[str]:
+def machines_are_left_in_time(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that members on machines in the last maintenance schedule are marked to leave."""
-    machines = ledger.to(fact.process).machines
+    machines = ledger.knowledge_of(fact.process).machines
     model = fact.step.model
-    if not machines or fact.before.phase != model.phase or model.phase not in CHANGING:
+    if not machines or fact.before.phase != model.phase or model.phase not in REPLACEMENT_PHASES:
         return
     for member in (m for m in model.record.members if m.outside is None):
         scheduled = any(machine.matches_agent(member.hostname, member.host) for machine in machines)
@@ -339,8 +342,8 @@ def machines_are_left_in_time(ledger: Books, fact: Stepped) -> Iterator[str]:
             yield f"{member.name} stays on {member.hostname}, which is scheduled for maintenance"
 
 
-@oracle(Invariant.UNDONE, Released)
-def the_way_back_leads_back(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.UNDONE, CommandSent)
+def the_way_back_leads_back(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that members get their previous resources while a rollout is being undone.
 
     After the rollout has stopped, no member may be launched with its settings.
@@ -360,10 +363,10 @@ def the_way_back_leads_back(ledger: Books, fact: Released) -> Iterator[str]:
 
 
 @oracle(Invariant.UNDONE, Stored)
-def the_way_back_has_an_end(ledger: Books, fact: Stored) -> Iterator[str]:
+def the_way_back_has_an_end(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a rollout counts as undone only when every voter has its previous resources."""
     rollout = fact.record.rollout
-    before = ledger.durable
+    before = ledger.saved_record
     if rollout is None or rollout.stopped != UNDONE or _is_rollout_undone(before):
         return
     for member in fact.record.members:

@@ -24,47 +24,47 @@ from etcdmesos.simulation.facts import (
     Stored,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle, sandbox_of
-from etcdmesos.simulation.oracles.restore_books import under_way
-from etcdmesos.simulation.oracles.told import (
+from etcdmesos.simulation.oracles.books import Ledger, oracle, sandbox_of
+from etcdmesos.simulation.oracles.knowledge import (
     FRESH_INTERVALS,
-    Told,
-    configurations,
+    SchedulerKnowledge,
     dead_members,
-    names_a_leader,
-    no_quorum,
+    lacks_quorum_without,
+    possible_voter_sets,
     readdressed_members,
+    reports_leader,
 )
+from etcdmesos.simulation.oracles.restore_ledger import restore_in_progress
 
 # When a reseed may begin
 
 
 @oracle(Invariant.RESEED, Stepped)
-def the_connected_reseed(ledger: Books, fact: Stepped) -> Iterator[str]:
+def the_connected_reseed(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a reseed begins or advances only while its scheduler is subscribed and elected.
 
     This looks at the step, because the save may complete after a disconnection.
     """
     reseed = fact.step.model.record.reseed
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     if reseed is None or fact.step.save is None or not fact.before.store.loaded:
         return
     if _reseed_advances(fact.before.record.reseed, reseed) and not (
-        knowledge.subscribed and knowledge.leads
+        knowledge.subscribed and knowledge.is_active
     ):
         yield f"a reseed is {reseed.stage.value} while the scheduler is not connected"
 
 
 @oracle(Invariant.RESEED, Stored)
-def reseeds_only_when_quorum_is_gone(ledger: Books, fact: Stored) -> Iterator[str]:
+def reseeds_only_when_quorum_is_gone(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a reseed begins or advances only while there is no sign of the old quorum.
 
     An automatic reseed must also wait for -reseed-timeout, unless too many members are dead for a
     quorum.
     """
-    before = ledger.durable.reseed if ledger.durable is not None else None
+    before = ledger.saved_record.reseed if ledger.saved_record is not None else None
     reseed = fact.record.reseed
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     record = fact.record
     if reseed is None or not _reseed_advances(before, reseed):
         return
@@ -73,8 +73,8 @@ def reseeds_only_when_quorum_is_gone(ledger: Books, fact: Stored) -> Iterator[st
     dead = dead_members(knowledge, record)
     for name in _members_reporting_leader(knowledge, ledger, record):
         yield f"a reseed is {reseed.stage.value}, but {name} recently reported a leader"
-    quorum_impossible = no_quorum(record, dead)
-    for name in sorted(knowledge.refuse - dead) if not quorum_impossible else ():
+    quorum_impossible = lacks_quorum_without(record, dead)
+    for name in sorted(knowledge.denying_access - dead) if not quorum_impossible else ():
         yield (
             f"a reseed is {reseed.stage.value}, "
             f"but {name} is running and refused to say whether there is a leader"
@@ -91,9 +91,13 @@ def reseeds_only_when_quorum_is_gone(ledger: Books, fact: Stored) -> Iterator[st
     outdated = reseed.by_operator and failing_for > ledger.settings.probe_patience
     if not (quorum_impossible or outdated) and age is not None and age < min_age:
         yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
-    healthy = {m.name for m in record.members if any(task.id in knowledge.well for task in m.tasks)}
+    healthy = {
+        m.name
+        for m in record.members
+        if any(task.id in knowledge.healthy_tasks for task in m.tasks)
+    }
     begins = before is None or before.stage is ReseedStage.RELEASING
-    for voters in configurations(record) if begins and not quorum_impossible else ():
+    for voters in possible_voter_sets(record) if begins and not quorum_impossible else ():
         if has_quorum(len(voters & healthy), len(voters)):
             yield (
                 "a reseed starts, "
@@ -102,16 +106,16 @@ def reseeds_only_when_quorum_is_gone(ledger: Books, fact: Stored) -> Iterator[st
     if begins and not reseed.by_operator:
         cannot_vote = dead | readdressed_members(record)
         yield from _check_automatic_start(
-            ledger, knowledge, quorum_impossible=no_quorum(record, cannot_vote)
+            ledger, knowledge, quorum_impossible=lacks_quorum_without(record, cannot_vote)
         )
 
 
 def _check_automatic_start(
-    ledger: Books, knowledge: Told, *, quorum_impossible: bool
+    ledger: Ledger, knowledge: SchedulerKnowledge, *, quorum_impossible: bool
 ) -> Iterator[str]:
     """Report an automatic reseed that is disabled, or that starts before its timeout."""
     settings = ledger.settings
-    observed_for = knowledge.now - knowledge.signs_until
+    observed_for = knowledge.now - knowledge.quorum_possible_at
     if not settings.auto_reseed:
         yield "a reseed starts automatically with -auto-reseed=false"
     elif not quorum_impossible and observed_for < settings.reseed_timeout - 0.001:
@@ -122,17 +126,17 @@ def _check_automatic_start(
 
 
 @oracle(Invariant.RESEED, Stored)
-def reseeds_wait_for_data(ledger: Books, fact: Stored) -> Iterator[str]:
+def reseeds_wait_for_data(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that an automatic reseed waits for a member that could restart with its data."""
-    before = ledger.durable.reseed if ledger.durable is not None else None
+    before = ledger.saved_record.reseed if ledger.saved_record is not None else None
     reseed = fact.record.reseed
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     if reseed is None or reseed.by_operator or reseed.stage is not ReseedStage.MEASURING:
         return
     if before is not None and before.generation == reseed.generation:
         return
     # Allow some slack, because survivors keep reporting a dead leader for a few seconds.
-    waited = knowledge.now - knowledge.signs_until + ledger.settings.reseed_timeout / 2
+    waited = knowledge.now - knowledge.quorum_possible_at + ledger.settings.reseed_timeout / 2
     for member in fact.record.members:
         directory = ledger.directory_of.get(member.name, "")
         if (
@@ -140,7 +144,7 @@ def reseeds_wait_for_data(ledger: Books, fact: Stored) -> Iterator[str]:
             and member.step in (Step.JOINING, Step.VOTER)
             and member.tasks[-1].ended not in ("", TaskState.GONE_BY_OPERATOR.value)
             and directory
-            and sandbox_of(directory) not in ledger.collected
+            and sandbox_of(directory) not in ledger.deleted_sandboxes
             and not member.data_gone
             and waited < ledger.settings.reseed_timeout - 0.001
         ):
@@ -148,23 +152,23 @@ def reseeds_wait_for_data(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESEED, Stored)
-def others_are_dead_or_held(ledger: Books, fact: Stored) -> Iterator[str]:
+def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a seed member is chosen only when the old quorum cannot serve, or may be risked.
 
     A reseed is proven safe if the voters that are neither dead nor held cannot form a quorum.
     Otherwise the policy or an operator must allow it, and Mesos must report those voters as
     unreachable.
     """
-    before = ledger.durable.reseed if ledger.durable is not None else None
+    before = ledger.saved_record.reseed if ledger.saved_record is not None else None
     record = fact.record
     reseed = fact.record.reseed
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     if reseed is None or not _enters_seeding(before, reseed):
         return
     if before is not None and before.generation != reseed.generation:
         yield f"generation {reseed.generation} has a seed member, but no hold came first"
     held = _held_members(knowledge, record, reseed)
-    safe = no_quorum(record, dead_members(knowledge, record) | held)
+    safe = lacks_quorum_without(record, dead_members(knowledge, record) | held)
     if reseed.proven and not safe:
         yield (
             f"the reseed from {reseed.seed} is marked as proven, but the old quorum may still serve"
@@ -178,8 +182,12 @@ def others_are_dead_or_held(ledger: Books, fact: Stored) -> Iterator[str]:
         yield f"{reseed.seed} is chosen as the seed member, but the old quorum may still serve"
     for member in record.members:
         ids = {task.id for task in member.tasks}
-        stopped = ids <= knowledge.dead or member.name in held or not ids
-        if member.role is Role.VOTER and not stopped and not ids & knowledge.away.keys():
+        stopped = ids <= knowledge.reported_dead or member.name in held or not ids
+        if (
+            member.role is Role.VOTER
+            and not stopped
+            and not ids & knowledge.unreachable_since.keys()
+        ):
             yield (
                 f"{reseed.seed} is chosen as the seed member, "
                 f"but Mesos has not declared {member.name} lost"
@@ -187,15 +195,15 @@ def others_are_dead_or_held(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESEED, Committed)
-def the_proven_serve_alone(ledger: Books, fact: Committed) -> Iterator[str]:
+def the_proven_serve_alone(ledger: Ledger, fact: Committed) -> Iterator[str]:
     """Check that a cluster commits nothing after a proven safe reseed has replaced it.
 
     A cluster that an earlier, unproven reseed replaced may still serve.
     """
     generation = ledger.generation_of_token.get(fact.token, 0)
-    for old_generation, reseed in ledger.flips.items():
+    for old_generation, reseed in ledger.committed_reseeds.items():
         replaced = old_generation <= generation < reseed.generation
-        if replaced and reseed.seed.proven and not fact.by_hand:
+        if replaced and reseed.attempt.proven and not fact.by_hand:
             yield (
                 f"{fact.token} still commits, "
                 f"although generation {reseed.generation} was marked as proven safe"
@@ -204,13 +212,13 @@ def the_proven_serve_alone(ledger: Books, fact: Committed) -> Iterator[str]:
 
 
 @oracle(Invariant.RESEED, Stored)
-def reseeds_are_told(ledger: Books, fact: Stored) -> Iterator[str]:
+def reseeds_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the save that completes a reseed reports it correctly.
 
     The report has the generation, the seed member, the revision, and whether the reseed was proven
     safe.
     """
-    before, after = ledger.durable, fact.record
+    before, after = ledger.saved_record, fact.record
     if before is None or before.reseed is None or before.generation == after.generation:
         return
     if before.reseed.cluster_was_serving:
@@ -235,13 +243,13 @@ def reseeds_are_told(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.SEED, Stored)
-def the_best_is_the_seed(ledger: Books, fact: Stored) -> Iterator[str]:
+def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the seed has the most up-to-date log of all held voters that have not failed, and
     are not marked as corrupt."""
-    before = ledger.durable.reseed if ledger.durable is not None else None
+    before = ledger.saved_record.reseed if ledger.saved_record is not None else None
     record = fact.record
     reseed = fact.record.reseed
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     if reseed is None or reseed.member or not _enters_seeding(before, reseed):
         return
     if reseed.point is not None:
@@ -265,16 +273,16 @@ def the_best_is_the_seed(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.SEED, EtcdStarted)
-def the_held_stay_down(_ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def the_held_stay_down(_ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no etcd is started on the data of a member that is held."""
     if fact.held:
         yield f"{fact.executor} starts etcd while its member is held"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
-def holds_come_before_seeds(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def holds_come_before_seeds(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no quorum of the old cluster runs when a proven safe seed starts."""
-    record = ledger.durable
+    record = ledger.saved_record
     reseed = ledger.seeds.get(fact.generation)
     if record is None or reseed is None or not reseed.proven:
         return
@@ -282,23 +290,23 @@ def holds_come_before_seeds(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
         return
     running = {
         etcd.member
-        for executor, etcd in ledger.running.items()
+        for executor, etcd in ledger.running_etcds.items()
         if executor != fact.executor and etcd.generation <= record.generation
     }
-    for voters in configurations(record):
+    for voters in possible_voter_sets(record):
         if has_quorum(len(voters & running), len(voters)):
             yield f"{fact.member} starts as the seed while {', '.join(sorted(running))} run"
             return
 
 
 @oracle(Invariant.SEED, EtcdStarted)
-def seeds_are_new_clusters(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def seeds_are_new_clusters(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that a seed starts with a new cluster ID, and with itself as the only voter.
 
     It must be the saved seed member of its generation.  If it is proven safe, no other seed may
     run.
     """
-    record = ledger.durable
+    record = ledger.saved_record
     if record is None or not record.served or not ledger.is_attempt(fact.generation):
         return
     if fact.generation in ledger.restores.attempts:
@@ -314,14 +322,14 @@ def seeds_are_new_clusters(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
         yield f"{fact.member} starts as a seed on data of cluster {fact.cluster_id or 'none'}"
     if fact.voters != 1:
         yield f"{fact.member} starts as a seed, but its data lists {fact.voters} voters"
-    for executor, etcd in ledger.running.items():
+    for executor, etcd in ledger.running_etcds.items():
         is_other_seed = etcd.generation > record.generation and executor != fact.executor
         if is_other_seed and reseed.proven:
             yield f"{fact.member} starts as a seed while {etcd.member} runs as one"
 
 
 @oracle(Invariant.SEED, EtcdStarted, ClusterForced)
-def only_copies_are_forced(_ledger: Books, fact: EtcdStarted | ClusterForced) -> Iterator[str]:
+def only_copies_are_forced(_ledger: Ledger, fact: EtcdStarted | ClusterForced) -> Iterator[str]:
     """Check that --force-new-cluster is only ever run on a copy."""
     if isinstance(fact, ClusterForced):
         if fact.own:
@@ -331,22 +339,22 @@ def only_copies_are_forced(_ledger: Books, fact: EtcdStarted | ClusterForced) ->
 
 
 @oracle(Invariant.SEED, Stored)
-def announced_when_verified(ledger: Books, fact: Stored) -> Iterator[str]:
+def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a new cluster replaces the old one only after its seed member was verified.
 
     The scheduler must have seen it be the leader, list only itself, and commit.
     """
-    before = ledger.durable
+    before = ledger.saved_record
     after = fact.record
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     if before is None or before.generation == after.generation:
         return
-    if before.reseed is None and under_way(before) is None:
+    if before.reseed is None and restore_in_progress(before) is None:
         return
     restored = next((member.name for member in before.members), "nobody")
     name = before.reseed.seed if before.reseed is not None else restored
-    probe = knowledge.words.get(name)
-    member_list = knowledge.listing
+    probe = knowledge.current_probes.get(name)
+    member_list = knowledge.member_list
     if [member.name for member in after.members] != [name]:
         yield f"the new cluster is recorded with members other than {name}"
     if probe is None or probe.health.cluster_id in ("", before.cluster_id):
@@ -359,7 +367,7 @@ def announced_when_verified(ledger: Books, fact: Stored) -> Iterator[str]:
     elif [entry.id for entry in member_list.members] != [probe.health.member_id]:
         yield f"{name} is announced, but lists other members"
     if (
-        knowledge.progress_of != name
+        knowledge.progress_member != name
         or knowledge.progress_at is None
         or knowledge.progress_at < knowledge.seeding_at
     ):
@@ -367,9 +375,9 @@ def announced_when_verified(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.SEED, Stored)
-def attempts_have_their_own_generations(ledger: Books, fact: Stored) -> Iterator[str]:
+def attempts_have_their_own_generations(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that each reseed attempt, and each release of the holds, gets a new generation."""
-    before = ledger.durable
+    before = ledger.saved_record
     reseed = fact.record.reseed
     if before is None or reseed is None:
         return
@@ -393,7 +401,7 @@ def attempts_have_their_own_generations(ledger: Books, fact: Stored) -> Iterator
 
 @oracle(Invariant.SEED, DataMoved, DataRemoved, Settled)
 def what_is_set_aside_is_kept(
-    ledger: Books, fact: DataMoved | DataRemoved | Settled
+    ledger: Ledger, fact: DataMoved | DataRemoved | Settled
 ) -> Iterator[str]:
     """Check that data that was set aside is unchanged when it is moved back, and at the end.
 
@@ -401,15 +409,15 @@ def what_is_set_aside_is_kept(
     for a day, which is longer than any run.
     """
     if isinstance(fact, DataRemoved):
-        if fact.path in ledger.aside and "/failed-" not in fact.path:
+        if fact.path in ledger.set_aside_data and "/failed-" not in fact.path:
             yield f"{fact.path} is removed"
         return
     if isinstance(fact, Settled):
-        for path, content in ledger.aside.items():
+        for path, content in ledger.set_aside_data.items():
             if fact.data.get(path) != content and "/failed-" not in path:
                 yield f"{path} {'has changed' if path in fact.data else 'is gone'}"
         return
-    kept = ledger.aside.get(f"{fact.host}:{fact.source}")
+    kept = ledger.set_aside_data.get(f"{fact.host}:{fact.source}")
     if kept is not None and kept != fact.content:
         yield f"{fact.source} differs from the data that was set aside"
 
@@ -434,7 +442,7 @@ def _enters_seeding(before: Reseed | None, after: Reseed) -> bool:
     return previous != (after.stage, after.generation)
 
 
-def _held_members(knowledge: Told, record: Record, reseed: Reseed) -> set[str]:
+def _held_members(knowledge: SchedulerKnowledge, record: Record, reseed: Reseed) -> set[str]:
     """Return the members whose executors have confirmed the hold for this attempt and epoch."""
     held = set()
     for member in record.members:
@@ -446,17 +454,19 @@ def _held_members(knowledge: Told, record: Record, reseed: Reseed) -> set[str]:
     return held
 
 
-def _members_reporting_leader(knowledge: Told, ledger: Books, record: Record) -> Iterator[str]:
+def _members_reporting_leader(
+    knowledge: SchedulerKnowledge, ledger: Ledger, record: Record
+) -> Iterator[str]:
     """Yield the members that recently reported a leader that is not known to be dead."""
     max_age = FRESH_INTERVALS * ledger.settings.probe_interval
     dead_names = dead_members(knowledge, record)
     dead_ids = {m.id for m in record.members if m.name in dead_names}
-    for name, probe in knowledge.words.items():
+    for name, probe in knowledge.current_probes.items():
         health = probe.health
         survives = record.member(name) is not None and name not in dead_names
         in_cluster = survives and health.cluster_id == record.cluster_id
         recent = knowledge.now - probe.at <= max_age
-        if in_cluster and recent and names_a_leader(health) and health.leader not in dead_ids:
+        if in_cluster and recent and reports_leader(health) and health.leader not in dead_ids:
             yield name
 
 

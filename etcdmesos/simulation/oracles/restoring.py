@@ -14,19 +14,19 @@ from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.facts import (
+    CommandSent,
     Committed,
     DataRestored,
     EtcdStarted,
-    Released,
     Settled,
     Stepped,
     Stored,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.restore_books import under_way
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.restore_ledger import restore_in_progress
 
-AS_SOON = 0.001
+ROUNDING_SECONDS = 0.001
 """The tolerance for rounding in a difference of times."""
 
 
@@ -34,7 +34,7 @@ AS_SOON = 0.001
 
 
 @oracle(Invariant.RESTORE, Stepped, Stored)
-def only_the_lost_are_restored(ledger: Books, fact: Stepped | Stored) -> Iterator[str]:
+def only_the_lost_are_restored(ledger: Ledger, fact: Stepped | Stored) -> Iterator[str]:
     """Check that a restore begins only when all members were reported dead, and none runs.
 
     The scheduler must be subscribed and elected, and must save the members in `lost_members` with
@@ -42,40 +42,42 @@ def only_the_lost_are_restored(ledger: Books, fact: Stepped | Stored) -> Iterato
     """
     if isinstance(fact, Stepped) and (fact.step.save is None or not fact.before.store.loaded):
         return
-    knowledge = ledger.to(fact.process)
-    before = ledger.durable
+    knowledge = ledger.knowledge_of(fact.process)
+    before = ledger.saved_record
     record = _record_of(fact)
     if isinstance(fact, Stepped):
         before = fact.before.record
-        if _restore_begins(before, record) and not (knowledge.subscribed and knowledge.leads):
+        if _restore_begins(before, record) and not (knowledge.subscribed and knowledge.is_active):
             yield "a restore starts while the scheduler is not connected"
     if not _restore_begins(before, record):
         return
     saved_as_lost = {m.name for m in record.lost_members if all(task.ended for task in m.tasks)}
     for member in before.members if before is not None else ():
-        if not {task.id for task in member.tasks} <= knowledge.dead:
+        if not {task.id for task in member.tasks} <= knowledge.reported_dead:
             yield f"a restore starts, but {member.name} was never reported dead"
-        if any(task.executor_id in ledger.running for task in member.tasks):
+        if any(task.executor_id in ledger.running_etcds for task in member.tasks):
             yield f"a restore starts while {member.name} is running"
         if member.name not in saved_as_lost:
             yield f"a restore starts, but the record omits that {member.name} has exited"
 
 
 @oracle(Invariant.RESTORE, Stored)
-def restores_are_wanted(ledger: Books, fact: Stored) -> Iterator[str]:
+def restores_are_wanted(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that an operator or a flag has requested each restore.
 
     Flags allow one restore for a new cluster.  -restore-policy=auto allows one for a lost cluster,
     but not after a recent or failed restore.
     """
-    before = ledger.durable
+    before = ledger.saved_record
     restore = fact.record.restore
     if restore is None or not _restore_begins(before, fact.record):
         return
     settings = ledger.settings.restore
     if restore.by_operator:
         deferred = before.deferred_restore if before is not None else None
-        if fact.process not in ledger.restores.asked and not (deferred and deferred.by_operator):
+        if fact.process not in ledger.restores.requested and not (
+            deferred and deferred.by_operator
+        ):
             yield "a manual restore starts, but the operator did not request it"
         return
     if before is not None and before.restore is not None:
@@ -88,19 +90,19 @@ def restores_are_wanted(ledger: Books, fact: Stored) -> Iterator[str]:
     if not settings.automatic:
         yield "a lost cluster is restored without a request"
     since = restore.began - before.restores[-1].at if before.restores else settings.not_again
-    if since < settings.not_again - AS_SOON:
+    if since < settings.not_again - ROUNDING_SECONDS:
         yield f"a lost cluster is restored automatically {since:.0f} s after the last restore"
 
 
 @oracle(Invariant.RESTORE, Stored)
-def only_what_was_read_back_is_restored(ledger: Books, fact: Stored) -> Iterator[str]:
+def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the chosen backup is verified, and this scheduler has read all of it back
     intact."""
-    point = _newly_chosen_point(ledger.durable, fact.record)
+    point = _newly_chosen_point(ledger.saved_record, fact.record)
     restore = fact.record.restore
     if point is None or restore is None:
         return
-    manifest = ledger.restores.counting.get(point.name)
+    manifest = ledger.restores.verified_backups.get(point.name)
     if manifest is None:
         yield f"{point.name} is chosen for a restore, but is not a verified backup"
     elif point.moment is not None:
@@ -120,7 +122,7 @@ def only_what_was_read_back_is_restored(ledger: Books, fact: Stored) -> Iterator
         yield f"{point.name} is chosen for a restore, but {restore.source.name} was requested"
 
 
-def _revision_matches(ledger: Books, manifest: Manifest, point: RestorePoint) -> bool:
+def _revision_matches(ledger: Ledger, manifest: Manifest, point: RestorePoint) -> bool:
     """Return whether the point has the manifest's revision, or the one that the snapshot really
     has."""
     built = ledger.log.built.get(point.sha256)
@@ -128,13 +130,13 @@ def _revision_matches(ledger: Books, manifest: Manifest, point: RestorePoint) ->
 
 
 @oracle(Invariant.RESTORE, Stored)
-def older_ones_are_allowed(ledger: Books, fact: Stored) -> Iterator[str]:
+def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a restore without a named source chooses its framework's newest verified backup.
 
     It may fall back to an older one only if that was allowed.  It may also skip a survivor's
     snapshot that has no higher revision.
     """
-    point = _newly_chosen_point(ledger.durable, fact.record)
+    point = _newly_chosen_point(ledger.saved_record, fact.record)
     restore = fact.record.restore
     record = fact.record
     if point is None or restore is None or restore.source != Source():
@@ -144,7 +146,7 @@ def older_ones_are_allowed(ledger: Books, fact: Stored) -> Iterator[str]:
         yield f"{point.name} is chosen for a restore, but is another framework's backup"
     newer = [
         backup.name
-        for name, backup in ledger.restores.counting.items()
+        for name, backup in ledger.restores.verified_backups.items()
         if name > point.name and own_origin in ("", origin_in(name)) and name not in restore.refused
         if not backup.survivor or backup.revision > point.revision
     ]
@@ -155,13 +157,13 @@ def older_ones_are_allowed(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, Stored)
-def the_living_are_set_back_when_asked(ledger: Books, fact: Stored) -> Iterator[str]:
+def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a restore stops a running cluster only after a request to this scheduler.
 
     The backup must have been read back, and a verified undo backup must have all earlier
     acknowledged writes.
     """
-    before = ledger.durable
+    before = ledger.saved_record
     reseed = fact.record.reseed
     if reseed is None or reseed.point is None or before is None:
         return
@@ -169,13 +171,13 @@ def the_living_are_set_back_when_asked(ledger: Books, fact: Stored) -> Iterator[
         return
     if before.reseed is not None and before.reseed.point == reseed.point:
         return
-    if fact.process not in ledger.restores.asked_over_living:
+    if fact.process not in ledger.restores.rollback_requests:
         yield f"the cluster is rolled back to {reseed.point.name} without a request"
         return
     if reseed.point.sha256 not in ledger.restores.checked.get(fact.process, ()):
         yield f"the cluster is rolled back to {reseed.point.name}, which was not read back"
-    undo = ledger.restores.counting.get(reseed.before)
-    acknowledged = ledger.restores.asked_over_living[fact.process]
+    undo = ledger.restores.verified_backups.get(reseed.before)
+    acknowledged = ledger.restores.rollback_requests[fact.process]
     if undo is None or undo.cluster_id != before.cluster_id:
         yield f"the cluster is rolled back without a valid undo backup ({reseed.before or 'none'})"
     elif undo.revision < acknowledged:
@@ -196,8 +198,8 @@ def _lost_quorum(record: Record) -> bool:
 # The steps of a restore
 
 
-@oracle(Invariant.RESTORE, Released)
-def nothing_begins_empty(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.RESTORE, CommandSent)
+def nothing_begins_empty(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that no empty member is launched while the cluster must come from a backup.
 
     The exception is the single member that fetches the backup, once that stage is saved.
@@ -217,9 +219,9 @@ def nothing_begins_empty(ledger: Books, fact: Released) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, Stored)
-def attempts_to_restore_are_new(ledger: Books, fact: Stored) -> Iterator[str]:
+def attempts_to_restore_are_new(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that each restore attempt has a new, higher generation, and always the same member."""
-    restore = under_way(fact.record)
+    restore = restore_in_progress(fact.record)
     record = fact.record
     if restore is None or restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return
@@ -238,7 +240,7 @@ def attempts_to_restore_are_new(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, DataRestored)
-def restores_are_on_record(ledger: Books, fact: DataRestored) -> Iterator[str]:
+def restores_are_on_record(ledger: Ledger, fact: DataRestored) -> Iterator[str]:
     """Check that an executor restores exactly the verified backup that the record names.
 
     It must use a new cluster token, and raise the revision by the saved amount.
@@ -258,7 +260,7 @@ def restores_are_on_record(ledger: Books, fact: DataRestored) -> Iterator[str]:
     if restore.point is None or fact.sha256 != restore.point.sha256:
         yield "the restored snapshot is not the one in the record"
     built = ledger.log.built.get(fact.sha256)
-    verified = ledger.restores.counting
+    verified = ledger.restores.verified_backups
     built_from_verified = built is not None and built.backup in verified
     if not built_from_verified and not any(
         fact.sha256 == backup.sha256 for backup in verified.values()
@@ -271,13 +273,13 @@ def restores_are_on_record(ledger: Books, fact: DataRestored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, EtcdStarted)
-def restored_clusters_are_new(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def restored_clusters_are_new(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that a restored member starts with a new cluster ID, and as the only voter.
 
     It must be the attempt's saved member, and no member of the lost cluster may run.
     """
     attempt = ledger.restores.attempts.get(fact.generation)
-    record = ledger.durable
+    record = ledger.saved_record
     if attempt is None or record is None or not ledger.is_attempt(fact.generation):
         return
     if attempt.member != fact.member:
@@ -290,16 +292,16 @@ def restored_clusters_are_new(ledger: Books, fact: EtcdStarted) -> Iterator[str]
             f"{fact.cluster_id or 'none'}"
         )
     lost = {member.name for member in record.lost_members}
-    for etcd in ledger.running.values():
+    for etcd in ledger.running_etcds.values():
         if etcd.member in lost:
             yield f"the restored member {fact.member} starts while {etcd.member} is running"
 
 
 @oracle(Invariant.RESTORE, Committed)
-def the_restored_serve_alone(ledger: Books, fact: Committed) -> Iterator[str]:
+def the_restored_serve_alone(ledger: Ledger, fact: Committed) -> Iterator[str]:
     """Check that no former cluster commits after a restored member has started."""
     generation = ledger.generation_of_token.get(fact.token, 0)
-    if generation not in ledger.restores.in_force:
+    if generation not in ledger.restores.ever_current:
         return  # this attempt was never announced to clients
     newest = max(ledger.restores.restored.keys() & ledger.restores.attempts.keys(), default=0)
     if newest > generation:
@@ -310,14 +312,14 @@ def the_restored_serve_alone(ledger: Books, fact: Committed) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, Stored)
-def restores_are_told(ledger: Books, fact: Stored) -> Iterator[str]:
+def restores_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the save that completes a restore reports it correctly.
 
     The report has the backup, its revision, the highest earlier revision, and the locations of the
     lost members' data.
     """
-    before, after = ledger.durable, fact.record
-    restore = under_way(before)
+    before, after = ledger.saved_record, fact.record
+    restore = restore_in_progress(before)
     if before is None or restore is None or before.generation == after.generation:
         return
     report = after.restores[-1] if after.restores else None
@@ -348,10 +350,10 @@ def restores_are_told(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, Stored)
-def setting_back_is_told(ledger: Books, fact: Stored) -> Iterator[str]:
+def setting_back_is_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the save that completes a restore over a running cluster names its source and undo
     backup."""
-    before, after = ledger.durable, fact.record
+    before, after = ledger.saved_record, fact.record
     if before is None or before.reseed is None or before.generation == after.generation:
         return
     reseed = before.reseed
@@ -368,15 +370,15 @@ def setting_back_is_told(ledger: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESTORE, Stored)
-def failed_restores_change_nothing(ledger: Books, fact: Stored) -> Iterator[str]:
+def failed_restores_change_nothing(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that an abandoned restore puts the lost members back unchanged, and gives a reason.
 
     The same save may restart a member on its data.
     """
-    before, after = ledger.durable, fact.record
+    before, after = ledger.saved_record, fact.record
     if after.restore is None or after.restore.stage is not RestoreStage.FAILED:
         return
-    if under_way(before) is None:
+    if restore_in_progress(before) is None:
         return
     by_name = {member.name: member for member in after.members}
     for member in ledger.restores.lost:
@@ -395,13 +397,15 @@ def _is_unchanged(member: Member, lost: Member) -> bool:
 
 
 @oracle(Invariant.RESTORE, Settled)
-def the_restored_have_it_all(ledger: Books, fact: Settled) -> Iterator[str]:
+def the_restored_have_it_all(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, the serving cluster holds every key of the backup that it was made
     from."""
-    generation = ledger.first_generation(ledger.durable.generation) if ledger.durable else 0
+    generation = (
+        ledger.first_generation(ledger.saved_record.generation) if ledger.saved_record else 0
+    )
     # Follow the reseeds back to the last generation that was made from a backup.
     while generation and not ledger.restores.from_a_backup(generation):
-        ancestry = ledger.restores.grown.get(generation)
+        ancestry = ledger.restores.ancestry.get(generation)
         generation = ledger.first_generation(ancestry.base) if ancestry is not None else 0
     restored = ledger.restores.restored.get(generation)
     if restored is None or fact.keys is None or fact.lost_majority:
@@ -416,13 +420,13 @@ def _record_of(fact: Stepped | Stored) -> Record:
 
 def _restore_begins(before: Record | None, after: Record) -> bool:
     """Return whether a restore begins between these two records."""
-    return under_way(before) is None and under_way(after) is not None
+    return restore_in_progress(before) is None and restore_in_progress(after) is not None
 
 
 def _newly_chosen_point(before: Record | None, after: Record) -> RestorePoint | None:
     """Return the restore point in `after`, or None if `before` already had it."""
-    restore = under_way(after)
-    previous: Restore | None = under_way(before)
+    restore = restore_in_progress(after)
+    previous: Restore | None = restore_in_progress(before)
     if restore is None or (previous is not None and previous.point == restore.point):
         return None
     return restore.point

@@ -12,9 +12,9 @@ from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.status import report
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.simulation.facts import (
+    CommandSent,
     EtcdStarted,
-    Obeyed,
-    Released,
+    MasterCallExecuted,
     Settled,
     Stepped,
     Stored,
@@ -22,12 +22,12 @@ from etcdmesos.simulation.facts import (
     UpdateSent,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
+from etcdmesos.simulation.oracles.books import Ledger, oracle
 from etcdmesos.statemachine.step import RecordLoaded
 
 
 @oracle(Invariant.STRAYS, Stepped)
-def strays_are_ended(ledger: Books, fact: Stepped) -> Iterator[str]:
+def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a live task that is not in the record is killed repeatedly until it exits.
 
     It may stay while /healthz reports no quorum, because it may have the newest data.
@@ -35,21 +35,21 @@ def strays_are_ended(ledger: Books, fact: Stepped) -> Iterator[str]:
     model = fact.step.model
     if model.phase == "recovering" or not model.store.loaded:
         return
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     settings = ledger.settings
     killed_now = {command.task_id for command in fact.step.commands if isinstance(command, Kill)}
     retry_limit = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(knowledge.alive):
         if model.record.member_or_leftover_of_task(task_id) is not None or task_id in killed_now:
             continue
-        killed_at = knowledge.asked.get(task_id)
+        killed_at = knowledge.last_kill_at.get(task_id)
         overdue = killed_at is None or fact.now - killed_at > retry_limit
         if overdue and (not model.record.served or report.health(model, fact.now)[0]):
             yield f"{task_id} is running and not in the record, but is not being killed"
 
 
-@oracle(Invariant.REPLACED, Released)
-def members_are_spared(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.REPLACED, CommandSent)
+def members_are_spared(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that no member's task is killed once the cluster has served.
 
     The exceptions are an uninstall, a restart while a quorum of the others serves, and the cases in
@@ -63,8 +63,8 @@ def members_are_spared(ledger: Books, fact: Released) -> Iterator[str]:
     target = fact.command.task_id if isinstance(fact.command, Kill) else fact.command.executor_id
     if ledger.may_be_killed(target):
         return
-    knowledge = ledger.to(fact.process)
-    if knowledge.asked_first.get(target) != knowledge.asked.get(target):
+    knowledge = ledger.knowledge_of(fact.process)
+    if knowledge.first_kill_at.get(target) != knowledge.last_kill_at.get(target):
         return  # a KILL cannot be withdrawn, so it is repeated until the task exits
     for member in record.members:
         if any(target in (task.id, task.executor_id) for task in member.tasks):
@@ -74,8 +74,8 @@ def members_are_spared(ledger: Books, fact: Released) -> Iterator[str]:
                 yield f"{target} is being stopped, but {member.name} is a member"
 
 
-@oracle(Invariant.REPLACED, Released)
-def shutdowns_follow_a_kill(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.REPLACED, CommandSent)
+def shutdowns_follow_a_kill(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that an executor is shut down only when a KILL of its task was not answered in time."""
     if not isinstance(fact.command, Shutdown):
         return
@@ -83,12 +83,12 @@ def shutdowns_follow_a_kill(ledger: Books, fact: Released) -> Iterator[str]:
     is_leftover = (
         record is not None and record.leftover_of_task(fact.command.executor_id) is not None
     )
-    if is_leftover or fact.command.executor_id in ledger.ended_by_force:
+    if is_leftover or fact.command.executor_id in ledger.unconfirmed_holds:
         return  # it did not confirm a hold
-    knowledge = ledger.to(fact.process)
+    knowledge = ledger.knowledge_of(fact.process)
     settings = ledger.settings
     # A member's executor has the id of its task.
-    killed_at = knowledge.asked_first.get(fact.command.executor_id)
+    killed_at = knowledge.first_kill_at.get(fact.command.executor_id)
     if killed_at is None:
         yield f"{fact.command.executor_id} is shut down without an earlier KILL"
     elif knowledge.now - killed_at < settings.grace + settings.kill_again - 0.001:
@@ -99,7 +99,7 @@ def shutdowns_follow_a_kill(ledger: Books, fact: Released) -> Iterator[str]:
 
 
 @oracle(Invariant.STRAYS, Settled)
-def no_stray_survives(_ledger: Books, fact: Settled) -> Iterator[str]:
+def no_stray_survives(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, every running task is in the record."""
     model = fact.model
     if model is None or model.store.rebuilding:
@@ -110,15 +110,15 @@ def no_stray_survives(_ledger: Books, fact: Settled) -> Iterator[str]:
 
 
 @oracle(Invariant.STRAYS, Settled)
-def former_members_are_stopped(ledger: Books, fact: Settled) -> Iterator[str]:
+def former_members_are_stopped(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, a task that is kept for the data of a former member runs no etcd."""
     for leftover in fact.model.record.leftovers if fact.model is not None else ():
-        if leftover.task.id in fact.alive and leftover.task.executor_id in ledger.running:
+        if leftover.task.id in fact.alive and leftover.task.executor_id in ledger.running_etcds:
             yield f"{leftover.name} is no longer a member, but its etcd still runs"
 
 
 @oracle(Invariant.UPDATES, Stepped)
-def acknowledges_what_it_took_in(_ledger: Books, fact: Stepped) -> Iterator[str]:
+def acknowledges_what_it_took_in(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that each delivered status update is acknowledged once, by the step that processes it.
 
     An update that arrives before the record is loaded is acknowledged after the load, because its
@@ -154,16 +154,16 @@ def acknowledges_what_it_took_in(_ledger: Books, fact: Stepped) -> Iterator[str]
 
 
 @oracle(Invariant.UPDATES, Settled)
-def updates_reach_their_agents(_ledger: Books, fact: Settled) -> Iterator[str]:
+def updates_reach_their_agents(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, each agent has its executors' last status updates."""
     for executor in fact.unsaid:
         yield f"the last update of {executor} never reached its agent"
 
 
 @oracle(Invariant.OFFERS, Stepped)
-def offers_stand_when_used(ledger: Books, fact: Stepped) -> Iterator[str]:
+def offers_stand_when_used(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that launches and volume deletions use only currently held offers, each once."""
-    offered = set(ledger.to(fact.process).offered)
+    offered = set(ledger.knowledge_of(fact.process).held_offers)
     for command in fact.step.commands:
         if isinstance(command, Launch | DestroyVolumes):
             for offer_id in command.offer_ids:
@@ -179,21 +179,21 @@ def offers_stand_when_used(ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.EXECUTOR, EtcdStarted)
-def one_etcd_per_executor(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def one_etcd_per_executor(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that an executor starts an etcd only when its earlier one is gone."""
-    if fact.executor in ledger.running:
+    if fact.executor in ledger.running_etcds:
         yield f"{fact.executor} starts a second etcd while the first is running"
 
 
 @oracle(Invariant.EXECUTOR, UpdateSent)
-def the_end_is_told_after_it(ledger: Books, fact: UpdateSent) -> Iterator[str]:
+def the_end_is_told_after_it(ledger: Ledger, fact: UpdateSent) -> Iterator[str]:
     """Check that a terminal status is sent only when no etcd of this executor runs."""
-    if fact.terminal and fact.executor in ledger.running:
+    if fact.terminal and fact.executor in ledger.running_etcds:
         yield f"{fact.executor} reports {fact.state} while its etcd runs"
 
 
 @oracle(Invariant.EXECUTOR, UpdateSent)
-def running_means_serving(_ledger: Books, fact: UpdateSent) -> Iterator[str]:
+def running_means_serving(_ledger: Ledger, fact: UpdateSent) -> Iterator[str]:
     """Check that the first TASK_RUNNING is sent for a voter that knows a leader."""
     if fact.state == "TASK_RUNNING" and not fact.serving:
         yield f"{fact.executor} reports TASK_RUNNING for an etcd that never served"
@@ -203,12 +203,16 @@ def running_means_serving(_ledger: Books, fact: UpdateSent) -> Iterator[str]:
 
 
 @oracle(Invariant.PLACES, Stored)
-def members_are_where_they_may_be(ledger: Books, fact: Stored) -> Iterator[str]:
+def members_are_where_they_may_be(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that each new member satisfies the constraints, given the members before it.
 
     Its saved region and zone must be those that its agent offered.
     """
-    before = (*ledger.durable.members, *ledger.durable.lost_members) if ledger.durable else ()
+    before = (
+        (*ledger.saved_record.members, *ledger.saved_record.lost_members)
+        if ledger.saved_record
+        else ()
+    )
     existing = {member.name for member in before}
     members = [member for member in fact.record.members if member.outside is None]
     for index, member in enumerate(members):
@@ -224,7 +228,7 @@ def members_are_where_they_may_be(ledger: Books, fact: Stored) -> Iterator[str]:
             yield f"{member.name} is recorded in {member.region}/{member.zone}, but is in {where}"
 
 
-def _true_agent(ledger: Books, member: Member) -> Agent:
+def _true_agent(ledger: Ledger, member: Member) -> Agent:
     """Return the member's agent as last offered, or else as the record describes it."""
     return ledger.agents.get(member.agent_id, member)
 
@@ -233,17 +237,17 @@ def _true_agent(ledger: Books, member: Member) -> Agent:
 
 
 @oracle(Invariant.VOLUMES, EtcdStarted)
-def one_task_per_volume(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+def one_task_per_volume(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no two tasks run an etcd on one volume."""
-    for executor, running in ledger.running.items():
+    for executor, running in ledger.running_etcds.items():
         if fact.volume and running.volume == fact.volume and executor != fact.executor:
             yield f"{fact.executor} and {executor} both run on {fact.volume}"
 
 
-@oracle(Invariant.VOLUMES, Obeyed)
-def members_have_their_own_volumes(ledger: Books, fact: Obeyed) -> Iterator[str]:
+@oracle(Invariant.VOLUMES, MasterCallExecuted)
+def members_have_their_own_volumes(ledger: Ledger, fact: MasterCallExecuted) -> Iterator[str]:
     """Check that a member's task is never launched on another member's volume."""
-    record = ledger.durable
+    record = ledger.saved_record
     command = fact.command
     if record is None or not isinstance(command, Launch):
         return
@@ -256,9 +260,9 @@ def members_have_their_own_volumes(ledger: Books, fact: Obeyed) -> Iterator[str]
 
 
 @oracle(Invariant.VOLUMES, Uninstalled)
-def nothing_is_left(_ledger: Books, fact: Uninstalled) -> Iterator[str]:
+def nothing_is_left(_ledger: Ledger, fact: Uninstalled) -> Iterator[str]:
     """Check that an uninstall leaves no record, task, volume or reservation."""
-    if fact.on_record:
+    if fact.record_exists:
         yield "the record still exists"
     for task_id in sorted(fact.alive):
         yield f"{task_id} still runs"

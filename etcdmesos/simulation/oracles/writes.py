@@ -16,35 +16,35 @@ from etcdmesos.cluster.status.restore import abandoned_restore_reason
 from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import (
-    BackupCounts,
+    BackupCompleted,
     BackupRemoved,
-    Released,
+    CommandSent,
     Settled,
     Stepped,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.restore_books import backup_order
-from etcdmesos.simulation.oracles.told import readdressed_members
-from etcdmesos.simulation.simulated.operator import RESEED_WAITED_FOR
+from etcdmesos.simulation.oracles.books import Ledger, oracle
+from etcdmesos.simulation.oracles.knowledge import readdressed_members
+from etcdmesos.simulation.oracles.restore_ledger import decode_backup_command
+from etcdmesos.simulation.simulated.operator import NEEDS_RESEED
 
 
 @oracle(Invariant.RESEED, Settled)
-def losses_are_admitted(ledger: Books, fact: Settled) -> Iterator[str]:
+def losses_are_admitted(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that a reseed loses only writes above the seed's commit index and reported revision."""
     if fact.keys is None:
         return
-    for generation, reseed in ledger.flips.items():
+    for generation, reseed in ledger.committed_reseeds.items():
         if ledger.restores.restored_since(reseed.generation):
             continue  # what a backup does not hold is missing, whatever the seed had
-        chosen = reseed.seed.chosen
+        chosen = reseed.attempt.chosen
         for key, write in ledger.acknowledged.items():
             if key in fact.keys or ledger.generation_of_token.get(write.token) != generation:
                 continue
             if chosen is not None and 0 < write.index <= chosen.commit_index:
                 yield f"{key} is lost, at index {write.index}: the seed had {chosen.commit_index}"
-            elif write.revision <= reseed.told.revision:
-                claim = f"losses were reported only above revision {reseed.told.revision}"
+            elif write.revision <= reseed.report.revision:
+                claim = f"losses were reported only above revision {reseed.report.revision}"
                 yield f"{key} of revision {write.revision} is missing, but {claim}"
 
 
@@ -53,7 +53,7 @@ def losses_are_admitted(ledger: Books, fact: Settled) -> Iterator[str]:
 
 
 @oracle(Invariant.LIVENESS, Stepped)
-def it_does_not_spin(_ledger: Books, fact: Stepped) -> Iterator[str]:
+def it_does_not_spin(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that timers are set in the future.  Otherwise the scheduler would spin."""
     wake_at = fact.step.wake_at
     if wake_at is not None and wake_at <= fact.now:
@@ -61,7 +61,7 @@ def it_does_not_spin(_ledger: Books, fact: Stepped) -> Iterator[str]:
 
 
 @oracle(Invariant.LIVENESS, Settled)
-def it_ends_well(_ledger: Books, fact: Settled) -> Iterator[str]:
+def it_ends_well(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that a run ends in an acceptable state.
 
     The cluster is healthy and etcd lists exactly its voters, or all members have exited, or it
@@ -69,11 +69,11 @@ def it_ends_well(_ledger: Books, fact: Settled) -> Iterator[str]:
     """
     if fact.model is None:
         yield "no scheduler is running"
-    elif problem := unfinished(fact, fact.model):
+    elif problem := liveness_problem(fact, fact.model):
         yield f"{problem}; why() says: {why(fact.model, fact.now)}"
 
 
-def unfinished(fact: Settled, model: Model) -> str:
+def liveness_problem(fact: Settled, model: Model) -> str:
     """Describe why a run must not end in this state, or return ""."""
     record = model.record
     if model.phase == "healthy":
@@ -195,7 +195,7 @@ def _reseed_is_blocked(fact: Settled, model: Model) -> bool:
     if not fact.sound:
         return True
     return not fact.operator and any(
-        reason.code in (*RESEED_WAITED_FOR, Code.OUTSIDERS_VOTE, Code.ONLY_CORRUPT_LEFT)
+        reason.code in (*NEEDS_RESEED, Code.OUTSIDERS_VOTE, Code.ONLY_CORRUPT_LEFT)
         for reason in reasons(model, fact.now)
     )
 
@@ -223,13 +223,13 @@ def _wait_is_named(model: Model, member: Member, sentence: str) -> bool:
 # Oracles on backups: their verification, source, retention and schedule.
 
 
-YOUNG = 3600.0
-AFTER = 30.0
+MIN_RETENTION_SECONDS = 3600.0
+SLACK_SECONDS = 30.0
 """The time by which a backup's start or end may be late."""
 
 
-@oracle(Invariant.BACKUPS, BackupCounts)
-def only_the_sound_count(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+@oracle(Invariant.BACKUPS, BackupCompleted)
+def only_the_sound_count(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
     """Check that a verified backup is stored intact, and has every revision published before it
     started."""
     backup = fact.manifest
@@ -240,15 +240,15 @@ def only_the_sound_count(ledger: Books, fact: BackupCounts) -> Iterator[str]:
         yield f"{backup.name} is accepted, but was taken from a learner"
     if fact.revision < backup.revision:
         yield f"{backup.name} states revision {backup.revision}, but has {fact.revision}"
-    required = ledger.backups.floor_of.get(backup.name, 0)
+    required = ledger.backups.min_revision_by_backup.get(backup.name, 0)
     if not backup.survivor and backup.revision < required:
         yield f"{backup.name} has revision {backup.revision}, but {required} had been published"
 
 
-@oracle(Invariant.BACKUPS, BackupCounts)
-def survivors_are_marked(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+@oracle(Invariant.BACKUPS, BackupCompleted)
+def survivors_are_marked(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
     """Check that exactly the snapshots that were taken without a quorum are marked as such."""
-    kept = fact.manifest.name in ledger.backups.kept
+    kept = fact.manifest.name in ledger.backups.from_kept_snapshots
     if kept is not fact.manifest.survivor:
         yield (
             f"{fact.manifest.name} is {'' if kept else 'not '}a survivor's snapshot, "
@@ -256,15 +256,15 @@ def survivors_are_marked(ledger: Books, fact: BackupCounts) -> Iterator[str]:
         )
 
 
-@oracle(Invariant.BACKUPS, Released)
-def backups_are_of_voters(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.BACKUPS, CommandSent)
+def backups_are_of_voters(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that a backup is taken from a recorded voter that has reported every published
     revision."""
-    backup = backup_order(fact.command)
+    backup = decode_backup_command(fact.command)
     record = ledger.record_of(fact.process)
     if backup is None or isinstance(backup, orders.BackupKept) or record is None:
         return
-    if backup.name in ledger.backups.floor_of:
+    if backup.name in ledger.backups.min_revision_by_backup:
         return  # the command is a retry
     member = record.member_of_task(backup.task_id)
     if member is None:
@@ -272,9 +272,9 @@ def backups_are_of_voters(ledger: Books, fact: Released) -> Iterator[str]:
         return
     if member.role is not Role.VOTER:
         yield f"{backup.name} is requested from {member.name}, which is a {member.role.value}"
-    probe = ledger.to(fact.process).seen.get(member.name)
+    probe = ledger.knowledge_of(fact.process).last_probes.get(member.name)
     revision = probe.health.revision if probe else -1
-    required = ledger.backups.floors.get(fact.process, 0)
+    required = ledger.backups.min_revision_by_process.get(fact.process, 0)
     if revision < required:
         yield (
             f"{backup.name} is requested from {member.name}, "
@@ -282,18 +282,18 @@ def backups_are_of_voters(ledger: Books, fact: Released) -> Iterator[str]:
         )
 
 
-@oracle(Invariant.BACKUPS, Released)
-def one_backup_at_a_time(ledger: Books, fact: Released) -> Iterator[str]:
+@oracle(Invariant.BACKUPS, CommandSent)
+def one_backup_at_a_time(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that no backup starts until the previous one is verified or abandoned."""
-    in_progress = ledger.backups.under_way.get(fact.process, "")
-    backup = backup_order(fact.command)
+    in_progress = ledger.backups.in_progress.get(fact.process, "")
+    backup = decode_backup_command(fact.command)
     starts_another = backup is not None and backup.name != in_progress
     if in_progress and (starts_another or isinstance(fact.command, PrepareUpload)):
         yield f"another backup starts while {in_progress} is in progress"
 
 
 @oracle(Invariant.BACKUPS, BackupRemoved)
-def old_ones_go_after_newer_ones_count(ledger: Books, fact: BackupRemoved) -> Iterator[str]:
+def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> Iterator[str]:
     """Check that retention deletes only this framework's backups that are over an hour old, and
     only if a newer one is verified and intact.
 
@@ -303,7 +303,7 @@ def old_ones_go_after_newer_ones_count(ledger: Books, fact: BackupRemoved) -> It
         if fact.counted:
             yield f"{fact.name} is abandoned after it was verified"
         return
-    own_origin = origin_of(ledger.durable.framework_id if ledger.durable else "")
+    own_origin = origin_of(ledger.saved_record.framework_id if ledger.saved_record else "")
     if origin_in(fact.name) != own_origin:
         yield f"{fact.name} is deleted, but is another framework's backup"
         return
@@ -318,18 +318,18 @@ def old_ones_go_after_newer_ones_count(ledger: Books, fact: BackupRemoved) -> It
     had_quorum = fact.counted and fact.name not in ledger.backups.survivors
     if newer and had_quorum and all(backup.survivor for backup in newer):
         yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
-    if fact.age <= YOUNG:
+    if fact.age <= MIN_RETENTION_SECONDS:
         yield f"{fact.name} is deleted, but is less than an hour old"
 
 
 @oracle(Invariant.BACKUPS, Settled)
-def backups_go_on(ledger: Books, fact: Settled) -> Iterator[str]:
+def backups_go_on(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at rest, no backup is stuck, and the next one is due within an interval."""
     settings = ledger.settings.backups
     if settings is None or fact.model is None or fact.model.phase != "healthy":
         return
     view = fact.model.backups
-    if view.run is not None and fact.now > view.run.deadline + AFTER:
+    if view.run is not None and fact.now > view.run.deadline + SLACK_SECONDS:
         yield f"a backup of {view.run.member} never finishes"
-    if view.run is None and view.due_at > fact.now + settings.interval + AFTER:
+    if view.run is None and view.due_at > fact.now + settings.interval + SLACK_SECONDS:
         yield f"the next backup is {view.due_at - fact.now:.0f} s away"

@@ -12,11 +12,16 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record, Role, Step
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import ClusterStep, planned_by, planted, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    ClusterStep,
+    planted,
+    scheduler_with,
+    with_membership_planner,
+)
 from etcdmesos.statemachine.step import CommandFailed, Event, SaveFailed
 from etcdmesos.statemachine.step import Step as CoreStep
 
-IMPATIENT = 15.0
+SHORT_TIMEOUT_SECONDS = 15.0
 
 
 @planted("only_the_hopeless_are_given_up", "served_is_for_ever", "members_leave_the_list_first")
@@ -135,7 +140,7 @@ def gives_up_a_quorum() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         members = model.record.members
-        timed_out = context.now - model.start_attempt_since > IMPATIENT
+        timed_out = context.now - model.start_attempt_since > SHORT_TIMEOUT_SECONDS
         if members and timed_out and not any(member.step is Step.REMOVING for member in members):
             leaving = tuple(evolve(member, step=Step.REMOVING) for member in members)
             return context.update_record(members=leaving)
@@ -165,7 +170,7 @@ def one_dead_member_ends_the_attempt() -> Cores:
 # Planted bugs in the election and the fencing of schedulers.
 
 
-NOT_SAVED = "the record was not saved"
+NOT_SAVED_REASON = "the record was not saved"
 """The reason in CommandFailed when the command's step could not be saved."""
 
 
@@ -256,7 +261,7 @@ def takes_an_unknown_write_for_done() -> Cores:
 
     def handle_command_result(context: Context) -> Context:
         event = context.event
-        if isinstance(event, CommandFailed) and event.reason == NOT_SAVED:
+        if isinstance(event, CommandFailed) and event.reason == NOT_SAVED_REASON:
             needs_saved_record = isinstance(
                 event.command, (Subscribe, Launch, *MEMBERSHIP_COMMANDS)
             )
@@ -283,4 +288,4 @@ def replacements_found_a_cluster() -> Cores:
                 result = result.update_member(evolve(member, initial_state="new"))
         return result
 
-    return planned_by(plan)
+    return with_membership_planner(plan)

@@ -7,9 +7,9 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
-from etcdmesos.adapters.restore.checking import checked
+from etcdmesos.adapters.restore.checking import check_restore_source
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.moment import Moment
 from etcdmesos.change_log import controller as follower
@@ -22,7 +22,7 @@ from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted.registry import planted, replacing
 from etcdmesos.statemachine.step import Event
 
-A_LITTLE = 3.0
+ROUNDING_SECONDS = 3.0
 
 
 @planted("segments_hold_the_history")
@@ -30,7 +30,7 @@ def renumbers_what_it_reads() -> Cores:
     """A new watch starts one revision early, and the repeated revision is stored as the next
     one."""
 
-    class Renumbering(Following):
+    class Renumbering(ChangeRecorder):
         def __init__(self, start_watch: Any, *args: Any, **kwargs: Any) -> None:
             def start(
                 command: ReadChanges, after: int, on_revisions: Callable[..., None], ttls: Any
@@ -57,7 +57,7 @@ def _with_changed_backup_check(change: Callable[[CheckBackup], CheckBackup]) -> 
     """Return controllers that apply `change` to each CheckBackup, and hide that in the result."""
 
     def check(command: CheckBackup, *args: Any, **kwargs: Any) -> BackupChecked | BackupDamaged:
-        return evolve(checked(change(command), *args, **kwargs), source=command.source)
+        return evolve(check_restore_source(change(command), *args, **kwargs), source=command.source)
 
     return evolve(real_cores(), checked=check)
 
@@ -75,14 +75,14 @@ def _with_shifted_restore_time(seconds: float) -> Cores:
 @planted("moments_are_exact")
 def rounds_moments_up() -> Cores:
     """The restore time is rounded up by some seconds, so the unwanted write is restored too."""
-    return _with_shifted_restore_time(A_LITTLE)
+    return _with_shifted_restore_time(ROUNDING_SECONDS)
 
 
 @planted("moments_are_exact")
 def rounds_moments_down() -> Cores:
     """The restore time is rounded down by some seconds, although the log has the writes in
     between."""
-    return _with_shifted_restore_time(-A_LITTLE)
+    return _with_shifted_restore_time(-ROUNDING_SECONDS)
 
 
 @planted("restores_reach_the_end_of_the_log")
@@ -102,7 +102,7 @@ def deletes_the_log_with_a_newer_backup() -> Cores:
     """A backup's log is deleted once the next backup is verified, including the writes that were
     stored during that backup."""
 
-    class Deleting(Following):
+    class Deleting(ChangeRecorder):
         def _open(self, command: OpenLog, log: ChangeLog) -> Event:
             if command.previous is not None:
                 log.delete(command.previous.name)

@@ -16,13 +16,18 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.hashes import Comparison, DataHash, compare
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import letting_out, planted, replacing, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    planted,
+    replacing,
+    scheduler_with,
+    with_step_filter,
+)
 from etcdmesos.statemachine.step import Step
 
-MARKED = "only_the_damaged_are_marked"
+MARKING_ORACLE = "only_the_damaged_are_marked"
 
 
-@planted(MARKED)
+@planted(MARKING_ORACLE)
 def trusts_the_first_hash() -> Cores:
     """The first member's hash counts as the right one, so the majority is replaced when that member
     is the damaged one."""
@@ -41,7 +46,7 @@ def compares_only_hashes() -> Cores:
     )
 
 
-@planted(MARKED)
+@planted(MARKING_ORACLE)
 def trusts_the_name_in_the_alarm() -> Cores:
     """The member that etcd's alarm names is marked as corrupt without a comparison."""
 
@@ -113,7 +118,7 @@ def forgets_the_marks_without_a_quorum() -> Cores:
         )
         return evolve(step, model=evolve(step.model, record=record), save=step.save and record)
 
-    return letting_out(clear_marks)
+    return with_step_filter(clear_marks)
 
 
 @planted("damaged_data_is_kept")

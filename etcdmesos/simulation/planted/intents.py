@@ -14,11 +14,16 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.mesos.master_state import ListedFramework, MasterState
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import ClusterStep, letting_out, planted, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    ClusterStep,
+    planted,
+    scheduler_with,
+    with_step_filter,
+)
 from etcdmesos.statemachine.definition import RECONCILE, Definition
 from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
 
-TOKEN = "etcd"  # noqa: S105 (not a secret)
+FIXED_CLUSTER_TOKEN = "etcd"  # noqa: S105 (not a secret)
 
 
 @planted("launches_are_on_record")
@@ -30,7 +35,7 @@ def launches_before_the_save() -> Cores:
         launches = any(isinstance(command, Launch) for command in result.commands)
         return evolve(result, save=None) if launches else result
 
-    return letting_out(drop_save)
+    return with_step_filter(drop_save)
 
 
 @planted("launches_are_on_record")
@@ -129,7 +134,10 @@ def one_token_for_all_generations() -> Cores:
                 command,
                 tasks=tuple(
                     evolve(
-                        task, data=evolve(MemberSpec.from_json(task.data), token=TOKEN).to_json()
+                        task,
+                        data=evolve(
+                            MemberSpec.from_json(task.data), token=FIXED_CLUSTER_TOKEN
+                        ).to_json(),
                     )
                     for task in command.tasks
                 ),
@@ -274,7 +282,7 @@ def writes_before_it_has_read() -> Cores:
         loads = any(isinstance(command, LoadRecord) for command in result.commands)
         return evolve(result, save=result.model.record) if loads else result
 
-    return letting_out(save_early)
+    return with_step_filter(save_early)
 
 
 @planted("nothing_is_asked_at_the_end")
@@ -285,7 +293,7 @@ def ends_before_it_is_done() -> Cores:
         deletes = any(isinstance(command, DeleteRecord) for command in result.commands)
         return evolve(result, commands=(*result.commands, Exit(status=0))) if deletes else result
 
-    return letting_out(exit_early)
+    return with_step_filter(exit_early)
 
 
 # Planted bugs that make the scheduler wait forever, or spin.
@@ -295,7 +303,7 @@ def ends_before_it_is_done() -> Cores:
 def never_asks_to_be_woken() -> Cores:
     """The scheduler never sets a timer."""
 
-    return letting_out(lambda result: evolve(result, wake_at=None))
+    return with_step_filter(lambda result: evolve(result, wake_at=None))
 
 
 @planted("it_does_not_spin")

@@ -19,19 +19,19 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     executor_with,
     gate_with,
-    letting_out,
     planted,
     replacing,
     rule_for,
+    with_step_filter,
 )
 from etcdmesos.statemachine.step import Step
 
-KEPT = "acknowledged_writes_are_kept"
-MAJORITY = "intact_majorities_are_kept"
-NEVER = 1e9
+WRITES_ORACLE = "acknowledged_writes_are_kept"
+MAJORITY_ORACLE = "intact_majorities_are_kept"
+NEVER_SECONDS = 1e9
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def trusts_an_old_record() -> Cores:
     """Every task that is not in the record counts as a stray, even if it is newer than the record.
     After ZooKeeper is restored from a backup, serving members are killed."""
@@ -47,17 +47,19 @@ def trusts_an_old_record() -> Cores:
     return replacing(gate_with({acts.StopTask: may_stop}), stale_record, is_newer=lambda *_: False)
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def discards_a_seed_that_serves() -> Cores:
     """A seed member's timeout runs while no scheduler can observe it.  The member is then discarded
     with the writes that it has accepted."""
     cores = gate_with(
         {acts.DiscardSeed: lambda *_: Granted()}, reset_stage_timers=lambda context: context
     )
-    return evolve(cores, start=lambda settings: cores.start(evolve(settings, watch_gap=NEVER)))
+    return evolve(
+        cores, start=lambda settings: cores.start(evolve(settings, watch_gap=NEVER_SECONDS))
+    )
 
 
-@planted(KEPT, MAJORITY)
+@planted(WRITES_ORACLE, MAJORITY_ORACLE)
 def forgets_where_the_data_is() -> Cores:
     """A rebuilt record never learns the members' sandboxes.  After a power cut, an older backup is
     restored although their data exists."""
@@ -73,16 +75,16 @@ def forgets_where_the_data_is() -> Cores:
         )
         return evolve(step, model=evolve(step.model, record=record), save=step.save and record)
 
-    return letting_out(forget)
+    return with_step_filter(forget)
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def overlooks_a_newer_backup() -> Cores:
     """A reseed compares only the survivors, although a backup is newer than all of them."""
     return replacing(gate_with({}), copies, newest_backup=lambda *_, **__: None)
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def cuts_the_log_at_the_commit_index() -> Cores:
     """A seed gets only the entries that its member has stored as committed."""
 
@@ -96,20 +98,20 @@ def cuts_the_log_at_the_commit_index() -> Cores:
     return executor_with({"handle_log_read": truncate_log})
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def trusts_the_tail() -> Cores:
     """All of a member's log counts as committed, although a later leader may have replaced its
     tail."""
     return replacing(gate_with({}), seed_choice, shared_revision=lambda revision, *_: revision)
 
 
-@planted(MAJORITY)
+@planted(MAJORITY_ORACLE)
 def reseeds_members_that_hang() -> Cores:
     """A majority that hangs is replaced by a new cluster, although a restart would cure it."""
     return replacing(gate_with({}), recovery, _majority_to_restart=lambda _: ())
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def a_reseed_request_accepts_every_loss() -> Cores:
     """When the operator asks for a reseed, a newer backup is ignored."""
     real_rule = rule_for(acts.ChooseSeed)
@@ -121,7 +123,7 @@ def a_reseed_request_accepts_every_loss() -> Cores:
     return gate_with({acts.ChooseSeed: may_choose})
 
 
-@planted(KEPT)
+@planted(WRITES_ORACLE)
 def takes_the_undo_before_the_stop() -> Cores:
     """The undo of a rollback is only the backup of the running cluster, so it lacks the writes that
     were acknowledged until the members stopped."""
@@ -169,4 +171,4 @@ def forgets_what_it_waited_for() -> Cores:
             else evolve(step, save=evolve(step.save, starts_from=Origin.EMPTY))
         )
 
-    return letting_out(forget)
+    return with_step_filter(forget)

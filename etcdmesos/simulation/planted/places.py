@@ -16,9 +16,9 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     Action,
     executor_with,
-    planned_by,
     planted,
     scheduler_with,
+    with_membership_planner,
 )
 
 
@@ -212,7 +212,7 @@ def removes_before_another_one_serves() -> Cores:
         result = ACTIONS["plan_membership"](context.update(record=shrunk))
         return result.update_record(target_size=record.target_size)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("members_are_spared")
@@ -232,7 +232,7 @@ def restarts_whoever_is_to() -> Cores:
                 )
         return context
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("the_drained_serve_on")

@@ -22,7 +22,7 @@ from etcdmesos.simulation.simulated.etcd.world import Done, EtcdClient
 from etcdmesos.statemachine.step import CommandFailed, Event
 from etcdmesos.statemachine.step import Step as CoreStep
 
-WITHOUT_A_WORD = CallFailure.NO_CONNECTION.value
+CONNECT_TIMEOUT_REASON = CallFailure.NO_CONNECTION.value
 
 
 def _treat_as_failed(*states: TaskState) -> Callable[[ClusterStep], ClusterStep]:
@@ -246,7 +246,7 @@ def only_a_refusal_is_silence() -> Cores:
         def misread(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             if isinstance(event, CommandFailed) and isinstance(event.command, ProbeMember):
                 last_health = model.member_view(event.command.member).latest
-                if last_health is not None and WITHOUT_A_WORD in event.reason:
+                if last_health is not None and CONNECT_TIMEOUT_REASON in event.reason:
                     event = e.MemberProbed(member=event.command.member, health=last_health)
             return step(model, event, now)
 

@@ -29,13 +29,13 @@ __all__ = [
     "PlantedBug",
     "executor_with",
     "gate_with",
-    "letting_out",
-    "planned_by",
     "planted",
     "registered",
     "replacing",
     "rule_for",
     "scheduler_with",
+    "with_membership_planner",
+    "with_step_filter",
 ]
 
 Action = Callable[[Context], Context]
@@ -51,7 +51,7 @@ class PlantedBug:
     """One realistic mistake in a safety rule, and the oracles that must find it."""
 
     name: str
-    story: str
+    description: str
     oracles: tuple[str, ...]
     cores: Callable[[], Cores]
 
@@ -96,7 +96,7 @@ def scheduler_with(
     return evolve(real_cores(), start=controller.start, step=step)
 
 
-def letting_out(change: Callable[[Step[Model, Record]], Step[Model, Record]]) -> Cores:
+def with_step_filter(change: Callable[[Step[Model, Record]], Step[Model, Record]]) -> Cores:
     """Return the real controllers, with `change` applied to each step result of the scheduler."""
 
     def around(step: ClusterStep) -> ClusterStep:
@@ -105,7 +105,7 @@ def letting_out(change: Callable[[Step[Model, Record]], Step[Model, Record]]) ->
     return scheduler_with(around=around)
 
 
-def planned_by(plan: Action) -> Cores:
+def with_membership_planner(plan: Action) -> Cores:
     """Return the real controllers, with `plan` in place of the action `plan_membership`."""
     return scheduler_with(actions={"plan_membership": plan})
 

@@ -34,7 +34,12 @@ from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import gate_with, planned_by, planted, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    gate_with,
+    planted,
+    scheduler_with,
+    with_membership_planner,
+)
 
 LONG_AGO = -1e6
 """A time so far in the past that every timeout has expired."""
@@ -64,20 +69,20 @@ def takes_a_failed_probe_for_death() -> Cores:
             }
         )
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("only_the_failed_are_removed", "the_serving_stay")
 def unreachable_is_replaced_at_once() -> Cores:
     """TASK_UNREACHABLE counts as dead at once, without -member-timeout."""
-    return planned_by(_plan_removing_unreachable(after=0.0))
+    return with_membership_planner(_plan_removing_unreachable(after=0.0))
 
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
 def out_of_sight_is_out_of_the_cluster() -> Cores:
     """A member that Mesos cannot reach for -member-timeout is replaced even if it is serving.  A
     master restart then removes most members."""
-    return planned_by(_plan_removing_unreachable(after=None))
+    return with_membership_planner(_plan_removing_unreachable(after=None))
 
 
 def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Context]:
@@ -139,7 +144,7 @@ def removes_without_counting_the_rest() -> Cores:
                 return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 def _request_removal(context: Context, member: Member, serving: tuple[str, ...]) -> Context:
@@ -186,7 +191,7 @@ def removes_the_live_with_the_dead() -> Cores:
         )
         return evolve(result.update_record(change=wrong), commands=commands)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("it_ends_well", "removals_leave_a_quorum")
@@ -208,7 +213,7 @@ def counts_the_quorum_from_the_target_size() -> Cores:
             return context
         return result
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("the_dead_leave_first")
@@ -305,7 +310,7 @@ def removes_beside_the_unstarted() -> Cores:
                 return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("the_last_outsider_stays")

@@ -27,15 +27,15 @@ from etcdmesos.mesos.tasks import ALIVE, REFUSED
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     ClusterStep,
-    letting_out,
-    planned_by,
     planted,
     scheduler_with,
+    with_membership_planner,
+    with_step_filter,
 )
 from etcdmesos.statemachine.step import CommandDone, Event, TimerFired
 from etcdmesos.statemachine.step import Step as CoreStep
 
-WATCHING = ("healthy", "degraded", "reconfiguring")
+SERVING_PHASES = ("healthy", "degraded", "reconfiguring")
 
 
 @planted("it_ends_well")
@@ -77,7 +77,7 @@ def promotes_at_once() -> Cores:
         )
         return context.update_record(change=change).ask(promotion).check_again()
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("changes_follow_a_reading")
@@ -108,7 +108,7 @@ def ignores_ghosts() -> Cores:
         )
         return context if removes_unstarted else result
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("it_ends_well", "strays_are_ended", "no_stray_survives")
@@ -127,7 +127,7 @@ def never_gives_a_learner_up() -> Cores:
         )
         return context if evicts else result
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("strays_are_ended", "no_stray_survives")
@@ -163,7 +163,7 @@ def lets_the_returned_in_again() -> Cores:
                 returned is not None
                 and isinstance(event, e.TaskUpdated)
                 and event.status.state in ALIVE
-                and result.model.phase in WATCHING
+                and result.model.phase in SERVING_PHASES
                 and result.model.record.member(returned.name) is None
             ):
                 return _with_member_readmitted(result, returned)
@@ -216,7 +216,7 @@ def launches_before_it_is_listed() -> Cores:
         launched = ACTIONS["plan_membership"](early)
         return launched.update_record(change=result.model.record.change)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("names_are_used_once", "the_removed_stay_out", "data_belongs_to_one_member")
@@ -248,7 +248,7 @@ def reuses_the_name_of_the_removed() -> Cores:
         renamed = result.update_record(members=members, change=change).update(placements=placements)
         return evolve(renamed, commands=commands)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("changes_are_on_record")
@@ -260,7 +260,7 @@ def asks_before_it_is_on_record() -> Cores:
         changes_membership = any(isinstance(command, changes) for command in result.commands)
         return evolve(result, save=None) if changes_membership else result
 
-    return letting_out(drop_save)
+    return with_step_filter(drop_save)
 
 
 @planted("members_are_spared", "kills_are_on_record")
@@ -295,14 +295,18 @@ def accepts_twice() -> Cores:
                 refused.clear()
             if isinstance(event, e.TaskUpdated) and event.status.state in REFUSED:
                 launch = launch_by_task.pop(event.status.task_id, None)
-                if launch is not None and model.phase in WATCHING:
+                if launch is not None and model.phase in SERVING_PHASES:
                     refused.append(launch)
                     result = step(model, TimerFired(), now)
                     return evolve(result, commands=(*result.commands, Revive()))
             result = step(model, event, now)
             for launch in (command for command in result.commands if isinstance(command, Launch)):
                 launch_by_task.update((task.id, launch) for task in launch.tasks)
-            if refused and isinstance(event, e.OffersReceived) and result.model.phase in WATCHING:
+            if (
+                refused
+                and isinstance(event, e.OffersReceived)
+                and result.model.phase in SERVING_PHASES
+            ):
                 return _with_repeated_launch(result, refused, event)
             return result
 
@@ -339,4 +343,4 @@ def does_not_wait_for_the_outcome() -> Cores:
             context = context.update(commands_asked=tuple(others))
         return ACTIONS["plan_membership"](context)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)

@@ -32,7 +32,7 @@ from etcdmesos.simulation.planted.registry import (
 )
 from etcdmesos.statemachine.step import Command, Event, Step
 
-PLANS = ("watch_quorum", "plan_reseed")
+RESEED_ACTIONS = ("watch_quorum", "plan_reseed")
 
 
 @planted("reseeds_wait_for_data")
@@ -53,11 +53,11 @@ def reseeds_though_data_may_return() -> Cores:
     return scheduler_with(actions={"watch_quorum": watch})
 
 
-Lie = Callable[[Model, float], Mapping[str, Any]]
+FieldOverrides = Callable[[Model, float], Mapping[str, Any]]
 """A function of the model and the time that returns false values for fields, by name."""
 
 
-def _with_false_model(falsify: Lie) -> Cores:
+def _with_false_model(falsify: FieldOverrides) -> Cores:
     """Return controllers that plan reseeds with the model's fields overridden by `falsify`."""
 
     def wrap_action(name: str) -> Action:
@@ -75,10 +75,10 @@ def _with_false_model(falsify: Lie) -> Cores:
 
         return action
 
-    return scheduler_with(actions={name: wrap_action(name) for name in PLANS})
+    return scheduler_with(actions={name: wrap_action(name) for name in RESEED_ACTIONS})
 
 
-def _with_false_record(falsify: Lie) -> Cores:
+def _with_false_record(falsify: FieldOverrides) -> Cores:
     """Return controllers that plan reseeds with the record's fields overridden by `falsify`."""
 
     def wrap_action(name: str) -> Action:
@@ -101,7 +101,7 @@ def _with_false_record(falsify: Lie) -> Cores:
 
         return action
 
-    return scheduler_with(actions={name: wrap_action(name) for name in PLANS})
+    return scheduler_with(actions={name: wrap_action(name) for name in RESEED_ACTIONS})
 
 
 def _with_changed_reseed_plan(change: Callable[[Context, Context], Context]) -> Cores:

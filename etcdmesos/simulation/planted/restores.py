@@ -25,7 +25,12 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import Action, planned_by, planted, scheduler_with
+from etcdmesos.simulation.planted.registry import (
+    Action,
+    planted,
+    scheduler_with,
+    with_membership_planner,
+)
 
 
 def _with_changed_result(name: str, change: Callable[[Context, Context], Context]) -> Cores:
@@ -258,7 +263,7 @@ def begins_empty_when_nothing_comes_of_it() -> Cores:
 # Planted bugs in backups: their source, their scheduling and their retention.
 
 
-LONG_AGO = 1e6
+LONG_TIME_SECONDS = 1e6
 """This is enough time to make every backup old."""
 
 
@@ -338,7 +343,7 @@ def an_hour_is_a_second() -> Cores:
         if catalogue is None:
             return context
         return _plan_retention_with(
-            context, evolve(catalogue, read_at=catalogue.read_at + LONG_AGO)
+            context, evolve(catalogue, read_at=catalogue.read_at + LONG_TIME_SECONDS)
         )
 
     return scheduler_with(actions={"plan_backup_retention": plan})
@@ -372,7 +377,7 @@ def heals_after_a_good_backup() -> Cores:
             return context
         return ACTIONS["plan_membership"](context)
 
-    return planned_by(plan)
+    return with_membership_planner(plan)
 
 
 @planted("backups_go_on")
@@ -385,6 +390,6 @@ def gives_backups_up() -> Cores:
         view = result.model.backups
         if view.failures <= earlier_failures or view.run is not None:
             return result
-        return result.update(backups=evolve(view, due_at=context.now + LONG_AGO))
+        return result.update(backups=evolve(view, due_at=context.now + LONG_TIME_SECONDS))
 
     return scheduler_with(actions={"plan_backups": plan})

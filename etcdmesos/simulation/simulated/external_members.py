@@ -22,14 +22,14 @@ from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["Outsiders"]
+__all__ = ["ExternalMembers"]
 
-PEERS = 2380
-CLIENTS = 2379
-RESTART_WITHIN = (1.0, 5.0)
+PEER_PORT = 2380
+CLIENT_PORT = 2379
+RESTART_DELAY_SECONDS = (1.0, 5.0)
 """The range of the first restart delay.  It is multiplied by the number of restarts."""
-PATIENT = 10
-LOOKS_EVERY = 1.0
+MAX_BACKOFF_FACTOR = 10
+POLL_SECONDS = 1.0
 """The interval at which the operator checks whether a new member may be started."""
 TOKEN = "somebody-elses"  # noqa: S105 (of a cluster)
 
@@ -38,12 +38,12 @@ TOKEN = "somebody-elses"  # noqa: S105 (of a cluster)
 class _Member:
     options: EtcdOptions
     process: EtcdProcess | None = None
-    starts: int = 0
-    over: bool = False
+    restarts: int = 0
+    stopped_permanently: bool = False
     had_data: bool = False
 
 
-class Outsiders:
+class ExternalMembers:
     """All external members of one simulation."""
 
     def __init__(self, world: World, count: int) -> None:
@@ -55,15 +55,15 @@ class Outsiders:
         self._move_outs = 0
         self._request_number = 10_000
         names = [f"outside-{n}" for n in range(1, count + 1)]
-        cluster = ",".join(f"{name}=http://{name}:{PEERS}" for name in names)
+        cluster = ",".join(f"{name}=http://{name}:{PEER_PORT}" for name in names)
         for name in names:
             world.hosts.add(name)
             self._members[name] = _Member(
                 EtcdOptions(
                     name=name,
                     data_directory=f"{name}.etcd",
-                    peer_url=f"http://{name}:{PEERS}",
-                    client_url=f"http://{name}:{CLIENTS}",
+                    peer_url=f"http://{name}:{PEER_PORT}",
+                    client_url=f"http://{name}:{CLIENT_PORT}",
                     initial_cluster=cluster,
                     token=TOKEN,
                 )
@@ -78,7 +78,7 @@ class Outsiders:
         """Return whether `host` is the machine of an external member."""
         return host in self._members
 
-    def starts(self, name: str) -> bool:
+    def can_start(self, name: str) -> bool:
         """Return whether the member can start.  etcd rejects one that has lost its data."""
         if name not in self._members:
             return True  # the operator has yet to start it for the first time
@@ -103,12 +103,12 @@ class Outsiders:
     def _start(self, name: str) -> None:
         member = self._members[name]
         host = self._world.hosts[name]
-        if member.process is not None or member.over:
+        if member.process is not None or member.stopped_permanently:
             return
-        if member.had_data and not self.starts(name):
+        if member.had_data and not self.can_start(name):
             # etcd rejects a member that has lost its data, unless all others have too.  Then it
             # would bootstrap a second cluster with the same ID, which looks like the first.
-            member.over = True
+            member.stopped_permanently = True
             return
         if not host.up:
             self._schedule_restart(name)
@@ -129,8 +129,10 @@ class Outsiders:
     def _schedule_restart(self, name: str) -> None:
         """Restart the member after a backoff, even if removed: its supervisor cannot tell."""
         member = self._members[name]
-        member.starts += 1
-        wait = self._random.uniform(*RESTART_WITHIN) * min(member.starts, PATIENT)
+        member.restarts += 1
+        wait = self._random.uniform(*RESTART_DELAY_SECONDS) * min(
+            member.restarts, MAX_BACKOFF_FACTOR
+        )
         self._world.clock.call_after(wait, self._start, name)
 
     # The operator's requests to the scheduler
@@ -142,14 +144,14 @@ class Outsiders:
 
     def declare_dead(self) -> None:
         """Stop the external voters permanently, then send `POST /declare-dead`."""
-        record = self._world.books.durable
+        record = self._world.ledger.saved_record
         assert record is not None
         names = [
             external.name for external in external_members(record) if external.role is Role.VOTER
         ]
         for name in names:
             member = self._members[name]
-            member.over = True
+            member.stopped_permanently = True
             if member.process is not None:
                 member.process.kill()
         self._request_number += 1
@@ -163,14 +165,14 @@ class Outsiders:
         self._request_number += 1
         name = f"elsewhere-{self._move_outs}"
         self._world.hosts.add(name)
-        new_member = f"{name}=http://{name}:{PEERS}"
+        new_member = f"{name}=http://{name}:{PEER_PORT}"
         self._world.scheduler.post(MoveOutAsked(number=self._request_number, member=new_member))
         self._start_when_command_is_shown(name)
 
     def _start_when_command_is_shown(self, name: str) -> None:
         options = self._options_from_status(name)
         if options is None:
-            self._world.clock.call_after(LOOKS_EVERY, self._start_when_command_is_shown, name)
+            self._world.clock.call_after(POLL_SECONDS, self._start_when_command_is_shown, name)
             return
         self._members[name] = _Member(options)
         self._start(name)

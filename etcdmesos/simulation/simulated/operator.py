@@ -41,8 +41,8 @@ from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.simulation.accidents import chosen
 from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.facts import NAMESAKE, ReopenForced
-from etcdmesos.simulation.simulated.backups.rebuild import find_moment
-from etcdmesos.simulation.simulated.backups.storage import CLUSTER, UNIX_START, TargetFrom
+from etcdmesos.simulation.simulated.backups.rebuild import check_and_rebuild
+from etcdmesos.simulation.simulated.backups.storage import CLUSTER, UNIX_START, SimulatedTarget
 from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hexadecimal
 from etcdmesos.simulation.simulated.etcd.options import Version
@@ -54,16 +54,16 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-__all__ = ["PARTY", "Neighbour", "Operator", "Workload"]
+__all__ = ["CLIENT_ENDPOINT", "Neighbour", "Operator", "Workload"]
 
 
 # The workload writes unique keys through the members that the scheduler announces, and records the
 # acknowledged writes.  Like a real client it trusts only `/members`, and keeps the last response
 # while no scheduler responds.  Some writes go to members that are no longer announced.
 
-PARTY = "client"
+CLIENT_ENDPOINT = "client"
 TIMEOUT = 5.0
-BEHIND = 0.2
+STALE_WRITE_SHARE = 0.2
 """The share of the writes that go to formerly announced members, if there are any."""
 
 
@@ -79,13 +79,13 @@ class Workload:
         """The time at which each key's write was sent."""
         self._world = world
         self._mean_interval = pause
-        self._client = EtcdClient(world.network, PARTY, TIMEOUT, user=True)
+        self._client = EtcdClient(world.network, CLIENT_ENDPOINT, TIMEOUT, user=True)
         self._announced: tuple[str, ...] = ()
         self._ever_announced: dict[str, None] = {}
         """Every client URL that was ever announced."""
         # A separate generator, so that stale writes do not shift other random draws.
         self._random = Random(f"clients {world.options.seed}")  # noqa: S311 (nothing secret)
-        world.network.add_party(PARTY)
+        world.network.add_endpoint(CLIENT_ENDPOINT)
         world.clock.call_after(pause, self._write)
 
     def _write(self) -> None:
@@ -100,7 +100,7 @@ class Workload:
         def answered(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
                 self.acknowledged += 1
-                world.observer.acknowledged(key, answer)
+                world.observer.on_write_acknowledged(key, answer)
 
         self._client.put(url, key, answered)
 
@@ -122,7 +122,7 @@ class Workload:
         url = self._announced[world.random.randrange(len(self._announced))]
         return (
             self._random.choice(stale_urls)
-            if stale_urls and self._random.random() < BEHIND
+            if stale_urls and self._random.random() < STALE_WRITE_SHARE
             else url
         )
 
@@ -142,31 +142,31 @@ class Workload:
 # them.
 
 
-LOOKS_EVERY = 20.0
+STATUS_POLL_SECONDS = 20.0
 """The interval at which the operator reads the scheduler's status."""
-RESEED_WAITED_FOR = {
+NEEDS_RESEED = {
     Code.AUTO_RESEED_DISABLED,
     Code.BACKUPS_UNREADABLE,
     Code.LEARNERS_NEED_CONSENT,
     Code.ETCD_CRASHES,
     Code.SECOND_CLUSTER_POSSIBLE,
 }
-RESTORE_WAITED_FOR = {
+NEEDS_RESTORE = {
     Code.RESTORE_NOT_AUTOMATIC,
     Code.RESTORE_FAILED_BEFORE,
     Code.LOST_AGAIN,
     Code.RESTORE_GIVEN_UP,
 }
-REBUILD_WAITED_FOR = {
+NEEDS_REBUILD = {
     Code.FRAMEWORK_NAME_TAKEN,
     Code.RECORD_OUTDATED,
     Code.CLUSTER_EXISTED,
     Code.EARLIER_CLUSTER_HAS_VOLUMES,
 }
 REOPEN_ATTEMPTS = 10
-NEAR = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
+RESTORE_TIME_OFFSETS = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
 """The offsets in seconds from a write to the times that the operator restores to."""
-AGAIN = 5.0
+ETCDCTL_RETRY_SECONDS = 5.0
 """The interval between attempts to disarm an alarm or to switch authentication."""
 
 
@@ -180,7 +180,7 @@ class Operator:
         self._request_number = 0
         # A separate generator, so that the operator's choices do not shift other random draws.
         self._random = Random(f"operator {world.options.seed}")  # noqa: S311 (nothing secret)
-        self._client = EtcdClient(world.network, PARTY, TIMEOUT, user=True)
+        self._client = EtcdClient(world.network, CLIENT_ENDPOINT, TIMEOUT, user=True)
         self._wanted_auth: bool | None = None
         self._wanted_size: int | None = None
         self._polls_rollouts = False
@@ -235,7 +235,7 @@ class Operator:
                 RestartAsked(number=self._request_number, member=member.name)
             )
 
-    def roll_on(self) -> None:
+    def keep_rolling_out(self) -> None:
         """Send `POST /rollout` from now on whenever a voter is outdated."""
         if not self._polls_rollouts:
             self._polls_rollouts = True
@@ -247,7 +247,7 @@ class Operator:
         self._world.scheduler.post(RolloutAsked(number=self._request_number, action="undo"))
 
     def _roll_out_if_outdated(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._roll_out_if_outdated)
+        self._world.clock.call_after(STATUS_POLL_SECONDS, self._roll_out_if_outdated)
         model = self._world.scheduler.model
         if model is not None and model.record.rollout is None and outdated_voters(model):
             self._request_number += 1
@@ -266,7 +266,7 @@ class Operator:
             self._resize_if_needed()
 
     def _resize_if_needed(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._resize_if_needed)
+        self._world.clock.call_after(STATUS_POLL_SECONDS, self._resize_if_needed)
         model = self._world.scheduler.model
         size = self._wanted_size
         if model is not None and size is not None and model.record.target_size != size:
@@ -291,14 +291,14 @@ class Operator:
     def _recover_record_if_needed(self) -> None:
         """Poll the status, and take the step that it asks for after a lost or outdated record."""
         world = self._world
-        codes = self.waits()
-        world.clock.call_after(LOOKS_EVERY, self._recover_record_if_needed)
+        codes = self.wait_codes()
+        world.clock.call_after(STATUS_POLL_SECONDS, self._recover_record_if_needed)
         model = world.scheduler.model
         mode = world.settings.run_mode
         if model is None or mode is RunMode.UNINSTALL:
             return
         size = world.settings.cluster_size
-        if codes & REBUILD_WAITED_FOR and model.settings.run_mode is not RunMode.REBUILD:
+        if codes & NEEDS_REBUILD and model.settings.run_mode is not RunMode.REBUILD:
             world.restart_schedulers(run_mode=RunMode.REBUILD)
         elif codes & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
             self.restore(older=True)
@@ -346,7 +346,7 @@ class Operator:
 
     def back_up(self) -> None:
         """Send `POST /backup`."""
-        self._world.observer.log.disturbed()
+        self._world.observer.log.note_disturbance()
         self._request_number += 1
         self._world.scheduler.post(BackupAsked(number=self._request_number))
 
@@ -370,8 +370,8 @@ class Operator:
             self._cancel_if_data_is_back()
 
     def _cancel_if_data_is_back(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._cancel_if_data_is_back)
-        if Code.DATA_IS_BACK in self.waits():
+        self._world.clock.call_after(STATUS_POLL_SECONDS, self._cancel_if_data_is_back)
+        if Code.DATA_IS_BACK in self.wait_codes():
             self._request_number += 1
             self._world.scheduler.post(e.CancelRestoreAsked(number=self._request_number))
 
@@ -388,10 +388,10 @@ class Operator:
 
     def moment(self, pick: int) -> Moment:
         """Return the revision of an acknowledged write, or a time near it, as `pick` selects."""
-        write = chosen(list(self._world.books.acknowledged.values()), pick // 8)
+        write = chosen(list(self._world.ledger.acknowledged.values()), pick // 8)
         if pick % 8 == 0:
             return Moment(revision=write.revision)
-        return Moment(time=UNIX_START + write.at + NEAR[pick % 8 - 1])
+        return Moment(time=UNIX_START + write.at + RESTORE_TIME_OFFSETS[pick % 8 - 1])
 
     def fetch(self, at: Moment | None = None) -> BackupChecked | BackupDamaged:
         """Run `backup fetch latest`, with `-at` if `at` is set.  Raises TargetFailed."""
@@ -399,9 +399,9 @@ class Operator:
         storage = world.storage
         assert storage is not None
         repository = BackupRepository(
-            TargetFrom(storage, PARTY), CLUSTER, lambda: storage.unix_time
+            SimulatedTarget(storage, CLIENT_ENDPOINT), CLUSTER, lambda: storage.unix_time
         )
-        return find_moment(world, world.observer.log.newest_wanted(at), repository)[0]
+        return check_and_rebuild(world, world.observer.log.latest_backup_check(at), repository)[0]
 
     def close(self) -> None:
         """Send `POST /close`."""
@@ -413,7 +413,7 @@ class Operator:
         world = self._world
         model = world.scheduler.model
         closed = model is not None and model.record.closure is not None
-        world.clock.call_after(LOOKS_EVERY, self.reopen, attempts + 1 if closed else 0)
+        world.clock.call_after(STATUS_POLL_SECONDS, self.reopen, attempts + 1 if closed else 0)
         if not closed:
             return
         if force := attempts >= REOPEN_ATTEMPTS:
@@ -427,10 +427,10 @@ class Operator:
         Once the cluster has served, only its own framework's backups qualify.
         """
         storage = self._world.storage
-        record = self._world.books.durable
+        record = self._world.ledger.saved_record
         if storage is None or storage.refusing or record is None:
             return ()
-        intact = storage.sound_ones(origin_of(record.framework_id) if record.served else "")
+        intact = storage.intact_backups(origin_of(record.framework_id) if record.served else "")
         model = self._world.scheduler.model
         if model is None:
             return intact
@@ -456,9 +456,9 @@ class Operator:
 
         Ask for the latest backup first.  If that restore is abandoned, name the newest intact one.
         """
-        self._world.clock.call_after(LOOKS_EVERY, self.restore_when_asked)
-        codes = self.waits()
-        if not codes & RESTORE_WAITED_FOR:
+        self._world.clock.call_after(STATUS_POLL_SECONDS, self.restore_when_asked)
+        codes = self.wait_codes()
+        if not codes & NEEDS_RESTORE:
             return
         backups = self.restorable()
         if backups and Code.RESTORE_GIVEN_UP in codes:
@@ -466,16 +466,16 @@ class Operator:
         elif backups:
             self.restore(older=self._world.config.restore_older)
 
-    def look_after(self) -> None:
+    def intervene_when_asked(self) -> None:
         """Poll the status from now on, and take the manual steps that it asks for.
 
         These are a reseed, the removal of a corrupt voter, and the release of volumes.  External
         members that block a reseed are stopped, unless a quorum can form.
         """
         world = self._world
-        codes = self.waits()
-        world.clock.call_after(LOOKS_EVERY, self.look_after)
-        if codes & RESEED_WAITED_FOR:
+        codes = self.wait_codes()
+        world.clock.call_after(STATUS_POLL_SECONDS, self.intervene_when_asked)
+        if codes & NEEDS_RESEED:
             self.reseed()
         if codes & {Code.ONLY_CORRUPT_LEFT, Code.NEWER_COPY_UNREADABLE}:
             self._reseed_from_named_member()
@@ -519,12 +519,12 @@ class Operator:
                     e.ReleaseAsked(number=self._request_number, members=members)
                 )
 
-    def waits(self) -> set[Code]:
+    def wait_codes(self) -> set[Code]:
         """Return the codes of the reasons for which the scheduler is waiting."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         return set() if model is None else {reason.code for reason in reasons(model, now)}
 
-    def switch_users(self, on: bool) -> None:
+    def set_auth_enabled(self, on: bool) -> None:
         """Enable or disable auth with etcdctl, and again if a reseed or a restore reverts it."""
         already_polling = self._wanted_auth is not None
         self._wanted_auth = on
@@ -533,25 +533,25 @@ class Operator:
 
     def _set_auth_if_needed(self) -> None:
         world = self._world
-        world.clock.call_after(AGAIN, self._set_auth_if_needed)
+        world.clock.call_after(ETCDCTL_RETRY_SECONDS, self._set_auth_if_needed)
         ready = [p for p in world.etcd.processes if p.ready]
         if any(p.raft.state.users != self._wanted_auth for p in ready):
             url = self._random.choice(ready).options.client_url
-            self._client.switch_users(url, bool(self._wanted_auth), _ignore_result)
+            self._client.set_auth_enabled(url, bool(self._wanted_auth), _ignore_result)
 
     def disarm(self, alarm: str) -> None:
         """Run `etcdctl alarm disarm`, and retry until it succeeds."""
 
         def answered(answer: Any) -> None:
             if isinstance(answer, GatewayError):
-                self._world.clock.call_after(AGAIN, self.disarm, alarm)
+                self._world.clock.call_after(ETCDCTL_RETRY_SECONDS, self.disarm, alarm)
 
         ready = [p for p in self._world.etcd.processes if p.ready]
         if ready:
             url = self._world.random.choice(ready).options.client_url
             self._client.disarm(url, Alarm(hexadecimal(0), alarm), answered)
         else:
-            self._world.clock.call_after(AGAIN, self.disarm, alarm)
+            self._world.clock.call_after(ETCDCTL_RETRY_SECONDS, self.disarm, alarm)
 
 
 def _ignore_result(_answer: Any) -> None:
@@ -565,7 +565,7 @@ def _ignore_result(_answer: Any) -> None:
 
 
 NEIGHBOUR = "neighbour"
-AGAIN_AFTER = 1.0
+MESOS_RETRY_SECONDS = 1.0
 
 
 class Neighbour:
@@ -576,7 +576,7 @@ class Neighbour:
         self._world = world
         self._framework_id = ""
         self._torn_down = False
-        world.network.add_party(NEIGHBOUR)
+        world.network.add_endpoint(NEIGHBOUR)
         info = FrameworkInfo(name=world.settings.framework_name)
         self._port = world.mesos.scheduler_port(NEIGHBOUR, self._on_event, info)
 
@@ -592,7 +592,7 @@ class Neighbour:
         """Tear the framework down, and retry until that succeeds."""
         if self._framework_id and not self._torn_down:
             self._port.submit(c.Teardown())
-            self._world.clock.call_after(AGAIN_AFTER, self.tear_down)
+            self._world.clock.call_after(MESOS_RETRY_SECONDS, self.tear_down)
 
     def _on_event(self, event: Event) -> None:
         if isinstance(event, e.Subscribed):
@@ -602,7 +602,7 @@ class Neighbour:
         elif isinstance(event, e.TaskUpdated) and event.status.uuid:
             self._port.submit(c.Acknowledge(status=event.status))
         elif isinstance(event, e.Disconnected):
-            self._world.clock.call_after(AGAIN_AFTER, self._subscribe)
+            self._world.clock.call_after(MESOS_RETRY_SECONDS, self._subscribe)
         elif isinstance(event, e.CommandDone) and isinstance(event.command, c.Teardown):
             self._torn_down = True
 

@@ -21,7 +21,7 @@ class Client:
     """A client at a network endpoint.  It sends its first write at once."""
 
     def __init__(self, world: World, endpoint: str) -> None:
-        self.party = endpoint
+        self.endpoint = endpoint
         self.acknowledged: set[str] = set()
         self.served_by: list[tuple[float, int]] = []
         """The time and the cluster ID of each acknowledgement."""
@@ -45,7 +45,7 @@ class Client:
             for process in self._world.etcd.processes
             if process.ready
             and process.member_id in process.raft.state.voters
-            and self._world.network.connected(self.party, process.host.name)
+            and self._world.network.connected(self.endpoint, process.host.name)
         ]
 
     def _write(self) -> None:

@@ -12,11 +12,11 @@ from etcdmesos.cluster.state import events
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.simulation.facts import BackupCounts, Fact, Stepped
+from etcdmesos.simulation.facts import BackupCompleted, Fact, Stepped
 from etcdmesos.simulation.judging import ImpossibleWorld, Runaway, Violation
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import healthy
-from etcdmesos.simulation.simulated.operator import PARTY
+from etcdmesos.simulation.simulated.operator import CLIENT_ENDPOINT
 from etcdmesos.simulation.survival.clients import Client, two_clusters_served
 from etcdmesos.simulation.survival.failures import CUT_OFF_CLIENT, FAILURES
 from etcdmesos.simulation.world import World
@@ -86,7 +86,7 @@ class _Experiment:
         self._actions: dict[str, None] = {}
         world.listeners.append(self._note_action)
         _start_cluster(world)
-        self._client = Client(world, PARTY)
+        self._client = Client(world, CLIENT_ENDPOINT)
 
     def run(self) -> Effects:
         """Inject the failure after a warm-up, wait for the recovery, and return the effects."""
@@ -98,7 +98,7 @@ class _Experiment:
         world.say("failure", self._failure.description)
         self._failure.inject(world)
         clients = [client]
-        if CUT_OFF_CLIENT in world.network.parties:
+        if CUT_OFF_CLIENT in world.network.endpoints:
             clients.append(Client(world, CUT_OFF_CLIENT))
         world.clock.call_after(OPERATOR_DELAY, self._call_operator)
         members_back = self._await_recovery()
@@ -159,7 +159,7 @@ class _Experiment:
         operator = self._world.operator
         if not self._serves():
             operator.declare_dead()
-        operator.look_after()
+        operator.intervene_when_asked()
         operator.restore_when_asked()
         operator.rebuild_when_asked()
 
@@ -175,7 +175,7 @@ class _Experiment:
 def _start_cluster(world: World) -> None:
     """Run until the cluster is healthy, and has its first backup if it takes any."""
     missing = {"backup"} if world.settings.backups else set()
-    world.when(BackupCounts, 1, missing.clear)
+    world.when(BackupCompleted, 1, missing.clear)
     world.start()
     world.clock.run_while(lambda: missing or not healthy(world), STARTS_WITHIN)
     if not healthy(world):
@@ -190,5 +190,5 @@ def _start_cluster(world: World) -> None:
 
 def _lacks_room(world: World) -> bool:
     """Return whether the scheduler waits for an agent, and no operator can make room."""
-    waits = world.operator.waits()
+    waits = world.operator.wait_codes()
     return Code.WAITING_FOR_ROOM in waits and Code.DATA_TAKES_ROOM not in waits

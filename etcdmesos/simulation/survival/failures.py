@@ -75,10 +75,10 @@ def _lose_all_data(world: World) -> None:
 
 def _cut_off_majority(world: World) -> None:
     network = world.network
-    network.add_party(CUT_OFF_CLIENT)
+    network.add_endpoint(CUT_OFF_CLIENT)
     cut_off = (*_majority(world), CUT_OFF_CLIENT)
     network.partition(
-        cut_off, tuple(endpoint for endpoint in network.parties if endpoint not in cut_off)
+        cut_off, tuple(endpoint for endpoint in network.endpoints if endpoint not in cut_off)
     )
     world.undo_after(OUTAGE, network.heal_all)
 
@@ -94,8 +94,8 @@ def _stop_schedulers(world: World) -> None:
 
 def _stop_zookeeper(world: World) -> None:
     if record_is_in_zookeeper(world.config):
-        world.zookeeper.go_away()
-        world.undo_after(OUTAGE, world.zookeeper.come_back)
+        world.zookeeper.stop_servers()
+        world.undo_after(OUTAGE, world.zookeeper.start_servers)
     if world.config.master.startswith("zk://") and world.mesos.master.running:
         _stop_master(world)  # the masters cannot elect a leader
 

@@ -16,7 +16,7 @@ from etcdmesos.simulation.survival.failures import FAILURES
 
 AGENTS, ZONES, SEEDS = 6, 3, 3
 """The default numbers of agents, zones and random seeds."""
-MAXIMUM = 100
+MAX_COUNT = 100
 """The upper limit for the numbers of agents, zones, seeds and jobs."""
 _NEVER = 1e9
 
@@ -76,8 +76,8 @@ def world_for(config: SchedulerConfig, agents: int, zones: int) -> Options:
 
 
 def _check_count(name: str, count: int) -> None:
-    if not 1 <= count <= MAXIMUM:
-        raise BadUsage(f"-{name}={count}: must be 1 to {MAXIMUM}")
+    if not 1 <= count <= MAX_COUNT:
+        raise BadUsage(f"-{name}={count}: must be 1 to {MAX_COUNT}")
 
 
 def _worst_seed(runs: Sequence[Effects]) -> int:

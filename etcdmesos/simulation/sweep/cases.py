@@ -10,7 +10,7 @@ from attrs import frozen
 from etcdmesos.cluster.state.commands import Defragment, PrepareUpload, VerifyBackup
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import schedule
-from etcdmesos.simulation.facts import Fact, Released, Stored
+from etcdmesos.simulation.facts import CommandSent, Fact, Stored
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.options import Cores
@@ -43,14 +43,14 @@ FAULTS: Mapping[str, tuple[str, ...]] = {
 """One fault for each part that can fail and each way in which it can, with its lengths."""
 BEFORE_THE_COMMANDS = ("SchedulerKilled", "SchedulerPaused")
 """These faults hit before the saved step's commands are sent, and all others after they arrive."""
-COMMANDS_ARRIVE = 0.1
-UNSAVED = (Defragment, PrepareUpload, VerifyBackup)
+COMMAND_DELIVERY_SECONDS = 0.1
+UNSAVED_COMMANDS = (Defragment, PrepareUpload, VerifyBackup)
 """No save precedes these commands, so the sweep counts each of them as a save."""
-WRITES_FOR = 15.0
+WARM_UP_SECONDS = 15.0
 """Seconds for which clients write before an operation begins."""
-WITHIN = 600.0
+OPERATION_TIMEOUT = 600.0
 """Seconds that an operation may take without a fault."""
-AFTERMATH = 10.0
+AFTERMATH_SECONDS = 10.0
 """Seconds between the end of the fault and the end of all faults."""
 
 
@@ -80,9 +80,10 @@ def parse(text: str) -> Case:
     for value, choices in ((operation, OPERATIONS), (fault, registered()), (length, LENGTHS)):
         if value not in choices:
             raise BadUsage(f"{value!r} must be one of {', '.join(choices)}")
-    if not 1 <= int(save) <= saves(operation):
+    if not 1 <= int(save) <= count_saves(operation):
         raise BadUsage(
-            f"the save number for {operation} must be from 1 to {saves(operation)}, not {save}"
+            f"the save number for {operation} must be from 1 to {count_saves(operation)}, "
+            f"not {save}"
         )
     return Case(operation, int(save), fault, length)
 
@@ -91,20 +92,20 @@ def cases(operation: str) -> Iterator[Case]:
     """Yield all cases of one operation."""
     world = World(OPERATIONS[operation].options)
     has_flag_to_forget = registered()["FlagForgotten"](pick=0, seconds=0.0).available(world)
-    for save in range(1, saves(operation) + 1):
+    for save in range(1, count_saves(operation) + 1):
         for fault, lengths in FAULTS.items():
             if fault != "FlagForgotten" or has_flag_to_forget:
                 yield from (Case(operation, save, fault, length) for length in lengths)
 
 
 @cache
-def saves(name: str) -> int:
+def count_saves(name: str) -> int:
     """Return how often the record is saved during the operation `name` when nothing fails."""
     operation = OPERATIONS[name]
     world = World(operation.options)
     save_facts = _begin(world, operation)
     world.clock.run_while(
-        lambda: not (save_facts and _done(world, operation)), world.clock.now + WITHIN
+        lambda: not (save_facts and _done(world, operation)), world.clock.now + OPERATION_TIMEOUT
     )
     if not _done(world, operation):
         raise ImpossibleWorld(f"{name} does not finish even without faults")
@@ -120,16 +121,18 @@ def run(
 
     def scenario() -> None:
         save_facts = _begin(world, operation)
-        world.clock.run_while(lambda: len(save_facts) < case.save, world.clock.now + WITHIN)
+        world.clock.run_while(
+            lambda: len(save_facts) < case.save, world.clock.now + OPERATION_TIMEOUT
+        )
         if case.fault not in BEFORE_THE_COMMANDS:
-            world.run(COMMANDS_ARRIVE)
+            world.run(COMMAND_DELIVERY_SECONDS)
         # Each save hits another member.  Some faults happen only at multiples of 4.
         seconds = LENGTHS[case.length]
         world.inject(registered()[case.fault](pick=4 * case.save, seconds=seconds))
-        world.run(seconds + AFTERMATH)
+        world.run(seconds + AFTERMATH_SECONDS)
         schedule.settle(world)
 
-    return schedule.judged(world, scenario)
+    return schedule.run_scenario(world, scenario)
 
 
 def _begin(world: World, operation: Operation) -> list[Fact]:
@@ -137,20 +140,20 @@ def _begin(world: World, operation: Operation) -> list[Fact]:
     save_facts: list[Fact] = []
 
     def note(fact: Fact) -> None:
-        unsaved = isinstance(fact, Released) and isinstance(fact.command, UNSAVED)
+        unsaved = isinstance(fact, CommandSent) and isinstance(fact.command, UNSAVED_COMMANDS)
         if unsaved or isinstance(fact, Stored):
             save_facts.append(fact)
 
     world.start()
     if operation.begin is not None:
-        world.clock.run_while(lambda: not schedule.healthy(world), WITHIN)
-        world.run(WRITES_FOR)
+        world.clock.run_while(lambda: not schedule.healthy(world), OPERATION_TIMEOUT)
+        world.run(WARM_UP_SECONDS)
         operation.begin(world)
     world.listeners.append(note)
     return save_facts
 
 
 def _done(world: World, operation: Operation) -> bool:
-    record = world.books.durable
+    record = world.ledger.saved_record
     settled = operation.repeats or schedule.healthy(world)
     return record is not None and settled and bool(operation.done(world, record))

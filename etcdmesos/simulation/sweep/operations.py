@@ -106,8 +106,8 @@ def _move_out(world: World) -> None:
 
 
 def _record(world: World) -> Record:
-    assert world.books.durable is not None
-    return world.books.durable
+    assert world.ledger.saved_record is not None
+    return world.ledger.saved_record
 
 
 def _has_grown(_world: World, record: Record) -> bool:
@@ -130,7 +130,7 @@ def _defragmented(world: World, _record: Record) -> bool:
 
 
 def _reopened(world: World, record: Record) -> bool:
-    return "closed" in world.books.phases and record.closure is None
+    return "closed" in world.ledger.phases and record.closure is None
 
 
 def _backed_up_again(world: World, record: Record) -> bool:

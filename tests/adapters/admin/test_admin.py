@@ -18,7 +18,7 @@ from starlette.applications import Starlette
 
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
-from etcdmesos.adapters.admin.posts import ASKED, BODY_BYTES
+from etcdmesos.adapters.admin.posts import EVENT_TYPE_BY_PATH, MAX_BODY_BYTES
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer, Json, Text
 from etcdmesos.backups.source import Source
@@ -52,7 +52,7 @@ def serving(app: Starlette) -> Iterator[Scheduler]:
         yield Scheduler(None, f"127.0.0.1:{server.port}")  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("path", [*ASKED, "/reseed", "/stats", "/"])
+@pytest.mark.parametrize("path", [*EVENT_TYPE_BY_PATH, "/reseed", "/stats", "/"])
 def test_a_standby_changes_nothing_and_names_the_holder(path: str) -> None:
     """409, so that a tool knows whom to ask instead; also without the token."""
     with scheduler(standby=True) as standby:
@@ -165,7 +165,7 @@ def test_what_is_not_offered_cannot_be_changed(leader: Scheduler) -> None:
     assert leader.asked("DELETE", "/", "", BEARER)[0] == 405
 
 
-@pytest.mark.parametrize("path", ASKED)
+@pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
 def test_a_get_asks_for_nothing(leader: Scheduler, path: str) -> None:
     """Not even with the token and a body."""
     assert leader.asked("GET", path, OURS, BEARER)[0] == 405
@@ -181,7 +181,7 @@ def test_a_dry_run_needs_no_token_and_says_why_nothing_would_be_done(leader: Sch
     assert leader.asked("GET", "/reseed/dry-run")[1] == body
 
 
-@pytest.mark.parametrize("path", ASKED)
+@pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
 @pytest.mark.parametrize(
     "shown",
     [
@@ -256,7 +256,7 @@ def test_names_are_a_list_of_strings(leader: Scheduler, names: str) -> None:
 
 def test_a_body_without_end_is_cut(leader: Scheduler) -> None:
     """413 instead of memory."""
-    status, _said = leader.asked("POST", "/uninstall", " " * (BODY_BYTES + 1), BEARER)
+    status, _said = leader.asked("POST", "/uninstall", " " * (MAX_BODY_BYTES + 1), BEARER)
     assert status == 413
 
 

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from etcdmesos.adapters.admin.event_log import FLAPS, KEPT, REPEATS_WITHIN, SAID_AGAIN, EventLog
+from etcdmesos.adapters.admin.event_log import (
+    KEPT,
+    LOG_AGAIN_SECONDS,
+    MAX_FLAPPING_ENTRIES,
+    REPEAT_WINDOW_SECONDS,
+    EventLog,
+)
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 DOWN = HistoryEntry(kind=HistoryKind.MASTER, text="disconnected: refused", warning=True)
@@ -10,13 +16,16 @@ UP = HistoryEntry(kind=HistoryKind.MASTER, text="subscribed: 10.0.0.1:5050")
 
 
 def counted(events: EventLog) -> list[tuple[str, int]]:
-    return [(entry.happening.text, entry.count) for entry in events.after(0)]
+    return [(entry.event.text, entry.count) for entry in events.after(0)]
 
 
 def test_what_is_down_for_hours_does_not_push_out_how_it_began() -> None:
     """Tried again every few seconds, it is logged every ten minutes, and counted each time."""
     events = EventLog()
-    noted = [events.add(DOWN, now) for now in (0.0, 15.0, SAID_AGAIN - 1, SAID_AGAIN, 605.0)]
+    noted = [
+        events.add(DOWN, now)
+        for now in (0.0, 15.0, LOG_AGAIN_SECONDS - 1, LOG_AGAIN_SECONDS, 605.0)
+    ]
     assert noted == [True, False, False, True, False]
     assert counted(events) == [(DOWN.text, 5)]
     assert events.counts()[HistoryKind.MASTER] == 5
@@ -53,8 +62,12 @@ def test_a_flapping_state_is_only_counted_after_a_while() -> None:
     events = EventLog()
     for one in 100 * (DOWN, UP):
         events.add(one, 1.0)
-    first = (FLAPS - 1) * [(DOWN.text, 1), (UP.text, 1)]
-    assert counted(events) == [*first, (DOWN.text, 101 - FLAPS), (UP.text, 101 - FLAPS)]
+    first = (MAX_FLAPPING_ENTRIES - 1) * [(DOWN.text, 1), (UP.text, 1)]
+    assert counted(events) == [
+        *first,
+        (DOWN.text, 101 - MAX_FLAPPING_ENTRIES),
+        (UP.text, 101 - MAX_FLAPPING_ENTRIES),
+    ]
 
 
 def test_changes_of_phase_are_never_merged() -> None:
@@ -67,7 +80,11 @@ def test_changes_of_phase_are_never_merged() -> None:
 
 def test_an_event_after_a_long_pause_gets_a_new_entry() -> None:
     events = EventLog()
-    assert [events.add(UP, now) for now in (0.0, 1.0, REPEATS_WITHIN + 2)] == [True, False, True]
+    assert [events.add(UP, now) for now in (0.0, 1.0, REPEAT_WINDOW_SECONDS + 2)] == [
+        True,
+        False,
+        True,
+    ]
     assert counted(events) == [(UP.text, 2), (UP.text, 1)]
     assert [entry.id for entry in events.after(1)] == [2]
 
@@ -76,6 +93,6 @@ def test_commands_are_evicted_last_but_leave_room_for_other_events() -> None:
     events = EventLog()
     for kind in (HistoryKind.ORDER, HistoryKind.TASK):
         for number in range(KEPT // 2 + 10):
-            events.add(HistoryEntry(kind=kind, text=str(number)), number * REPEATS_WITHIN)
+            events.add(HistoryEntry(kind=kind, text=str(number)), number * REPEAT_WINDOW_SECONDS)
     newest = [(str(number), 1) for number in range(10, KEPT // 2 + 10)]
     assert counted(events) == 2 * newest

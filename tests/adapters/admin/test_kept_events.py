@@ -8,7 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.admin.event_keeper import MOST, PIECE, EventKeeper, KeptEvents
+from etcdmesos.adapters.admin.event_keeper import (
+    MAX_TOTAL_BYTES,
+    PIECE_BYTES,
+    EventKeeper,
+    StoredEvents,
+)
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
@@ -22,7 +27,7 @@ def happened(text: str) -> HistoryEntry:
 
 
 def texts(events: EventLog) -> list[str]:
-    return [entry.happening.text for entry in events.since(None)[0]]
+    return [entry.event.text for entry in events.since(None)[0]]
 
 
 def test_the_next_one_goes_on_where_the_last_one_ended(tmp_path: Path) -> None:
@@ -32,54 +37,54 @@ def test_the_next_one_goes_on_where_the_last_one_ended(tmp_path: Path) -> None:
     for number in range(20):
         events = EventLog()
         events.add(happened(f"event {number}"), 0.0, NOON + timedelta(seconds=number))
-        KeptEvents(events, store).keep()
+        StoredEvents(events, store).save()
     assert texts(events) == [f"event {number}" for number in range(20)]
     assert len(store.names()) == 1
-    last = events.since(None)[0][-2].shown_id
-    assert [entry.happening.text for entry in events.since(last)[0]] == ["event 19"]
+    last = events.since(None)[0][-2].global_id
+    assert [entry.event.text for entry in events.since(last)[0]] == ["event 19"]
 
 
 def test_whoever_follows_is_told_what_was_kept(tmp_path: Path) -> None:
     """Also who came before it was read; each event once."""
     store, first, second = FileHistory(tmp_path, ""), EventLog(), EventLog()
     first.add(happened("before"), 0.0, NOON)
-    KeptEvents(first, store).keep()
+    StoredEvents(first, store).save()
     second.add(happened("since"), 0.0)
     entries, place = second.since(None)
-    KeptEvents(second, store).keep()
-    entries += second.news(place)[0]
-    assert [entry.happening.text for entry in entries] == ["since", "before"]
+    StoredEvents(second, store).save()
+    entries += second.changes_since(place)[0]
+    assert [entry.event.text for entry in entries] == ["since", "before"]
 
 
 def test_it_is_bounded(tmp_path: Path) -> None:
     """By size and by age; the newest stays."""
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept = KeptEvents(events, store)
+    kept = StoredEvents(events, store)
     events.add(happened("long ago"), 0.0, NOON - timedelta(days=40))
-    kept.keep()
+    kept.save()
     for number in range(2000):
         events.add(happened(f"{number} {1000 * 'x'}"), 0.0, NOON)
         if number % 100 == 0:
-            kept.keep()
-    kept.keep()
+            kept.save()
+    kept.save()
     sizes = [len(store.read(name)) for name in store.names()]
-    assert MOST - 2 * PIECE < sum(sizes) <= MOST
-    assert max(sizes) < 2 * PIECE
+    assert MAX_TOTAL_BYTES - 2 * PIECE_BYTES < sum(sizes) <= MAX_TOTAL_BYTES
+    assert max(sizes) < 2 * PIECE_BYTES
     after = EventLog()
-    KeptEvents(after, store).keep()
+    StoredEvents(after, store).save()
     assert texts(after)[-1].startswith("1999 ")
 
 
 def test_what_could_not_be_written_is_written_later(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept = KeptEvents(events, store)
+    kept = StoredEvents(events, store)
     events.add(happened("while it is broken"), 0.0)
     (tmp_path / "history").write_text("in the way")
     for _ in range(2):
         with pytest.raises(StoreUnavailable):
-            kept.keep()
+            kept.save()
     (tmp_path / "history").unlink()
-    kept.keep()
+    kept.save()
     assert b"while it is broken" in store.read(store.names()[0])
 
 
@@ -87,12 +92,12 @@ def test_damaged_lines_cost_no_others(tmp_path: Path) -> None:
     """Nor do those of a version that knows more kinds."""
     store, events = FileHistory(tmp_path, ""), EventLog()
     events.add(happened("whole"), 0.0)
-    KeptEvents(events, store).keep()
+    StoredEvents(events, store).save()
     (name,) = store.names()
     data = store.read(name)
     store.write(name, b'{"id": 1}\n[]\n' + data.replace(b"member", b"dream") + data + data[:30])
     after = EventLog()
-    KeptEvents(after, store).keep()
+    StoredEvents(after, store).save()
     assert texts(after) == ["whole"]
 
 
@@ -103,7 +108,7 @@ def test_what_came_last_is_kept_at_the_end(tmp_path: Path) -> None:
     events.add(happened("the end"), 0.0)
     standby.close()
     assert store.names() == []
-    keeper.begin()
+    keeper.start()
     keeper.close()
     assert b"the end" in store.read(store.names()[0])
 
@@ -111,33 +116,33 @@ def test_what_came_last_is_kept_at_the_end(tmp_path: Path) -> None:
 def recalled(store: FileHistory) -> EventLog:
     """As the next scheduler has them."""
     events = EventLog()
-    KeptEvents(events, store).keep()
+    StoredEvents(events, store).save()
     return events
 
 
 def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
     """Also when its piece has become full since."""
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept, kill = KeptEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
+    kept, kill = StoredEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
     for number in range(60):
         events.add(kill, 0.0, NOON + timedelta(minutes=number))
         events.add(happened(f"{number} {1000 * 'x'}"), 0.0, NOON + timedelta(minutes=number))
-        kept.keep()
+        kept.save()
     pieces = [store.read(name) for name in store.names()]
     assert len(pieces) > 1
     assert all(piece.count(b"kills") == 1 for piece in pieces)
-    (entry,) = (one for one in recalled(store).since(None)[0] if one.happening == kill)
+    (entry,) = (one for one in recalled(store).since(None)[0] if one.event == kill)
     assert (entry.count, entry.time, entry.last_time) == (60, NOON, NOON + timedelta(minutes=59))
 
 
 def test_a_repeat_alone_is_written_later(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
-    kept = KeptEvents(events, store)
+    kept = StoredEvents(events, store)
     for _ in range(3):
         events.add(happened("again"), 0.0)
-        kept.keep(counts=False)
+        kept.save(counts=False)
     assert [entry.count for entry in recalled(store).since(None)[0]] == [1]
-    kept.keep()
+    kept.save()
     assert [entry.count for entry in recalled(store).since(None)[0]] == [3]
 
 
@@ -147,17 +152,17 @@ def test_commands_are_evicted_last(tmp_path: Path, every: int, all_stay: bool) -
     store, commands = FileHistory(tmp_path, ""), []
     for start in range(0, 2000, 500):
         events = EventLog()
-        kept = KeptEvents(events, store)
+        kept = StoredEvents(events, store)
         for number in range(start, start + 500):
             kind = HistoryKind.TASK if number % every else HistoryKind.ORDER
             entry = HistoryEntry(kind=kind, text=f"{number} {1000 * 'x'}")
             events.add(entry, 0.0, NOON + timedelta(seconds=number))
             commands += [] if number % every else [entry.text]
-        kept.keep()
-    assert sum(len(store.read(name)) for name in store.names()) <= MOST
-    assert len(store.names()) <= MOST // PIECE + 2
+        kept.save()
+    assert sum(len(store.read(name)) for name in store.names()) <= MAX_TOTAL_BYTES
+    assert len(store.names()) <= MAX_TOTAL_BYTES // PIECE_BYTES + 2
     left = recalled(store).since(None)[0]
-    stayed = [entry.happening.text for entry in left if entry.is_command]
+    stayed = [entry.event.text for entry in left if entry.is_command]
     assert stayed == (commands if all_stay else commands[-len(stayed) :])
     assert left[0].is_command
     assert 200 < len(left) - len(stayed) < 1000
@@ -170,4 +175,4 @@ def test_the_history_of_a_released_version_opens(tmp_path: Path) -> None:
         b'"text": "kills etcd-1-1", "reason": "", "warning": false, "about": {}}\n'
     )
     store.write("00000001-7e334467", line)
-    assert [entry.shown() for entry in recalled(store).since(None)[0]] == [json.loads(line)]
+    assert [entry.to_v1_json() for entry in recalled(store).since(None)[0]] == [json.loads(line)]

@@ -11,14 +11,14 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdmesos.adapters.admin.measuring import (
-    KEPT,
     LEVELS,
+    STORED_NAME,
+    LoadMonitor,
     Measurement,
-    Measuring,
     Reading,
     Series,
-    between,
-    of_cluster,
+    cluster_load,
+    load_between,
 )
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.stores.history import FileHistory
@@ -36,21 +36,21 @@ def reading(at: float, puts: int = 0, deletes: int = 0, commits: tuple[int, ...]
     text += "etcd_mvcc_db_total_size_in_bytes 2.048e+04\n"
     bounds = ("0.001", "0.002", "0.004", "+Inf")
     text += "".join(BUCKETS % bucket for bucket in zip(bounds, commits, strict=True))
-    return Reading.of(text, at)
+    return Reading.parse(text, at)
 
 
 def test_counters_become_what_happened_in_a_second():
     """99 of 100 commits took no longer than 2 ms, and half of those between 1 and 2 ms."""
     before = reading(10.0, 5, 5, (100, 100, 100, 100))
-    found = between(before, reading(20.0, 100, 10, (150, 199, 200, 200)))
+    found = load_between(before, reading(20.0, 100, 10, (150, 199, 200, 200)))
     assert found == Measurement(writes_per_second=10.0, commit_seconds=0.002, db_bytes=20480)
 
 
 def test_a_member_that_was_started_anew_tells_nothing_until_the_next_time():
     """Its counters begin with its process."""
-    assert between(reading(10.0, 100), reading(20.0, 3)) is None
-    assert between(reading(10.0, 100), reading(10.0, 100)) is None
-    idle = between(reading(10.0, 100), reading(20.0, 100))
+    assert load_between(reading(10.0, 100), reading(20.0, 3)) is None
+    assert load_between(reading(10.0, 100), reading(10.0, 100)) is None
+    idle = load_between(reading(10.0, 100), reading(20.0, 100))
     assert idle is not None
     assert (idle.writes_per_second, idle.commit_seconds) == (0.0, None)
 
@@ -58,7 +58,7 @@ def test_a_member_that_was_started_anew_tells_nothing_until_the_next_time():
 @pytest.mark.parametrize("text", ["", "404 page not found", "etcd_mvcc_put_total NaN\n"])
 def test_what_is_no_etcd_is_refused(text):
     with pytest.raises(ValueError, match="etcd"):
-        Reading.of(text, 0.0)
+        Reading.parse(text, 0.0)
 
 
 def test_one_that_catches_up_is_not_taken_for_the_cluster():
@@ -66,8 +66,8 @@ def test_one_that_catches_up_is_not_taken_for_the_cluster():
     usual = Measurement(writes_per_second=10.0, commit_seconds=None, db_bytes=5)
     catching_up = Measurement(writes_per_second=9000.0, commit_seconds=0.5, db_bytes=4)
     whole = Measurement(writes_per_second=10.0, commit_seconds=0.5, db_bytes=5)
-    assert of_cluster([catching_up, usual, usual]) == whole
-    assert of_cluster([]) is None
+    assert cluster_load([catching_up, usual, usual]) == whole
+    assert cluster_load([]) is None
 
 
 @given(some.lists(some.floats(0, 1e5), min_size=1))
@@ -95,8 +95,8 @@ def test_a_real_etcd_is_measured_and_the_next_scheduler_goes_on(version, tmp_pat
         start = Controller().start(make.settings(), 0.0)
         model = evolve(start, record=evolve(start.record, members=(there, gone)))
         now, store = [1000.0], FileHistory(tmp_path, "")
-        measuring = Measuring(lambda: (model, now[0]), store)
-        measuring.recall()
+        measuring = LoadMonitor(lambda: (model, now[0]), store)
+        measuring.load()
         measuring.measure()
         assert measuring.to_json()["measurements"][0]["db_bytes"] == []
         for number in range(20):
@@ -108,17 +108,17 @@ def test_a_real_etcd_is_measured_and_the_next_scheduler_goes_on(version, tmp_pat
         assert 0 < finest["commit_seconds"][0] < 10
         assert finest["db_bytes"][0] == Gateway(url, 60.0).status().db_size
         assert [one["every_seconds"] for one in others] == [every for every, _ in LEVELS[1:]]
-        measuring.keep()
-    after = Measuring(lambda: (model, now[0]), store)
-    after.recall()
+        measuring.save()
+    after = LoadMonitor(lambda: (model, now[0]), store)
+    after.load()
     assert after.to_json() == measuring.to_json()
 
 
 @pytest.mark.parametrize("kept", [b"", b"{", b"[]", b'{"measurements": [{"since": "x"}]}', b"\xff"])
 def test_damaged_measurements_cost_only_the_past(kept, tmp_path: Path):
     store = FileHistory(tmp_path, "")
-    store.write(KEPT, kept)
-    measuring = Measuring(lambda: (Controller().start(make.settings(), 0.0), 0.0), store)
-    measuring.recall()
-    measuring.keep()
-    assert len(json.loads(store.read(KEPT))["measurements"]) == len(LEVELS)
+    store.write(STORED_NAME, kept)
+    measuring = LoadMonitor(lambda: (Controller().start(make.settings(), 0.0), 0.0), store)
+    measuring.load()
+    measuring.save()
+    assert len(json.loads(store.read(STORED_NAME))["measurements"]) == len(LEVELS)

@@ -82,5 +82,5 @@ def test_history_are_counted_though_old_ones_are_forgotten() -> None:
         events.add(HistoryEntry(kind=HistoryKind.TASK, text=str(number)), 5.0)
     assert scraped(START, events)["etcd_mesos_events_total,kind=task"] == KEPT + 5
     kept = events.after(0)
-    assert (len(kept), kept[0].id, kept[-1].happening.text) == (KEPT, 6, str(KEPT + 4))
+    assert (len(kept), kept[0].id, kept[-1].event.text) == (KEPT, 6, str(KEPT + 4))
     assert [entry.id for entry in events.after(KEPT + 4)] == [KEPT + 5]

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from etcdmesos.adapters.admin import watch
-from etcdmesos.adapters.admin.watch import MOST_FOLLOWERS
+from etcdmesos.adapters.admin.watch import MAX_STREAMS
 from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.cluster.status import v1 as v1_bodies
 from tests.cluster.test_report import staged
@@ -104,7 +104,7 @@ def test_silence_does_not_last(leader, monkeypatch):
 def test_so_many_may_follow_and_no_more(leader):
     """The next one is told so, and finds room when another one has left."""
     with ExitStack() as crowd:
-        for _ in range(MOST_FOLLOWERS):
+        for _ in range(MAX_STREAMS):
             assert crowd.enter_context(followed(leader)).status == 200
         status, body = leader.asked("GET", "/v1/watch")
         assert (status, json.loads(body)["status"]) == (503, 503)

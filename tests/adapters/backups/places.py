@@ -61,7 +61,7 @@ def s3_place(_folder: Path) -> Iterator[Access]:
 def with_a_bucket() -> SwiftServer:
     """Which the operator makes before."""
     server = real_swift.shared()
-    account = s3.account(server.endpoint, "us-east-1", KEY, SECRET)
+    account = s3.resolve_account(server.endpoint, "us-east-1", KEY, SECRET)
     s3.S3Target(account, BUCKET, "")._call("PUT", None, "creating the bucket", {})
     return server
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from attrs import Factory, define
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder
 from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
@@ -119,7 +119,7 @@ class Scheduler:
         self.repository = site.repository(keys=())
         self.stored_revision, self.stored_at = 0, site.now
         self._recipients = (key.public,) if key else ()
-        self._following = Following(
+        self._following = ChangeRecorder(
             lambda _command, _after, deliver, _ttls: Watch(cluster, deliver),
             lambda: site.target,
             LogClock(lambda: site.now, lambda: site.now),
@@ -170,7 +170,7 @@ class Scheduler:
         if busy:
             self.write(1)
             self.store()
-        self.repository.count(manifest, seconds=60)
+        self.repository.verify_and_commit(manifest, seconds=60)
         cluster.backups.append(manifest)
         self.follow(manifest.revision)
 

@@ -67,7 +67,7 @@ class Source:
             data_hash=self.hash,
             **fields,
         )
-        self.repository().count(manifest, seconds=PATIENCE)
+        self.repository().verify_and_commit(manifest, seconds=PATIENCE)
         return manifest
 
     def drill(self, manifest, **tools):

@@ -24,10 +24,10 @@ from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.certificates.authority import self_signed
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.client import RequestFailed
-from etcdmesos.adapters.http.connection import Patience
+from etcdmesos.adapters.http.connection import ClientTimeouts
 from etcdmesos.adapters.http.intake import Intake
 from etcdmesos.adapters.http.pinned import pinned
-from etcdmesos.adapters.http.server import ANSWERS, HttpServer
+from etcdmesos.adapters.http.server import API_TIMEOUTS, HttpServer
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.manifest import Manifest
@@ -92,10 +92,12 @@ class Stand:
 
 
 @contextlib.contextmanager
-def stand(target: Target, patience: Patience = ANSWERS) -> Iterator[Stand]:
+def stand(target: Target, patience: ClientTimeouts = API_TIMEOUTS) -> Iterator[Stand]:
     relay, intake, identity = Relay(), Intake(), self_signed()
     app = Starlette(routes=[relay.route, intake.route])
-    server = HttpServer(app, "127.0.0.1", 0, patience=patience, optional_tls=identity.serving())
+    server = HttpServer(
+        app, "127.0.0.1", 0, timeouts=patience, optional_tls=identity.server_context()
+    )
     server.start()
     said, private = queue.SimpleQueue[Event](), list[str]()
     place = {"opener": lambda: target, "cluster": CLUSTER}
@@ -241,7 +243,7 @@ def test_the_url_is_good_for_one_upload_of_one_backup(folder: Target) -> None:
 
 
 def test_an_upload_may_take_longer_than_other_requests(folder: Target) -> None:
-    with stand(folder, Patience(request=1.0, stall=60.0)) as here:
+    with stand(folder, ClientTimeouts(request=1.0, stall=60.0)) as here:
 
         def slowly() -> Iterator[bytes]:
             yield SNAPSHOT[:1000]

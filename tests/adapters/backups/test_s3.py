@@ -171,14 +171,14 @@ def test_putting_parts_together_may_take_long(front: S3Front, place: Access) -> 
 def test_the_region_is_found_as_the_aws_tools_find_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody is asked for it."""
     monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
-    assert s3.account("", "", KEY, SECRET).region == "eu-west-1"
+    assert s3.resolve_account("", "", KEY, SECRET).region == "eu-west-1"
     monkeypatch.setenv("AWS_REGION", "eu-central-1")
-    found = s3.account("", "", KEY, SECRET)
+    found = s3.resolve_account("", "", KEY, SECRET)
     assert (found.region, found.endpoint) == (
         "eu-central-1",
         "https://s3.eu-central-1.amazonaws.com",
     )
-    assert s3.account("", "us-west-2", KEY, SECRET).region == "us-west-2"
+    assert s3.resolve_account("", "us-west-2", KEY, SECRET).region == "us-west-2"
 
 
 def test_a_file_of_the_aws_tools_that_they_cannot_read_is_named(
@@ -189,7 +189,7 @@ def test_a_file_of_the_aws_tools_that_they_cannot_read_is_named(
     saved.write_text(f"\ufeff[default]\naws_access_key_id={KEY}\naws_secret_access_key={SECRET}\n")
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(saved))
     with pytest.raises(TargetFailed, match="byte-order mark") as refused:
-        s3.account("", "", "", "")
+        s3.resolve_account("", "", "", "")
     assert str(saved) in str(refused.value)
     assert SECRET not in str(refused.value)
 

@@ -63,7 +63,7 @@ def test_what_s3_refuses_for_the_moment_is_sent_again(store: str) -> None:
     """Whatever the status; and each part has its MD5, also the largest that S3 takes."""
     PUTS.clear()
     REFUSALS[:] = ["RequestTimeout", "BadDigest"]
-    way = UploadTarget(means=Means.PUT, parts=(f"{store}/b/x",), part_bytes=s3.LARGEST_PART)
+    way = UploadTarget(means=Means.PUT, parts=(f"{store}/b/x",), part_bytes=s3.MAX_PART_BYTES)
     send(iter([b"snapshot"]), 8, way, LIMITS)
     assert PUTS == ["wyLT3inSsMXi4BHa1ed98g=="] * 3
 
@@ -92,7 +92,7 @@ def test_keys_that_were_changed_in_the_file_of_the_aws_tools_are_taken(
         return parse_qs(urlsplit(url).query)["X-Amz-Credential"][0].partition("/")[0]
 
     (aws / "credentials").write_text("[default]\naws_access_key_id=a\naws_secret_access_key=s\n")
-    target = s3.S3Target(s3.account(store, "eu-west-1", "", ""), "b", "x")
+    target = s3.S3Target(s3.resolve_account(store, "eu-west-1", "", ""), "b", "x")
     assert [signed_by("first"), signed_by("second")] == ["first", "second"]
 
 
@@ -107,7 +107,7 @@ def test_keys_that_are_changed_during_an_upload_are_taken(
 
     write("first")
     monkeypatch.setattr(s3, "RENEW_EVERY", 0.0)
-    target = s3.S3Target(s3.account(store, "eu-west-1", "", ""), "b", "x")
+    target = s3.S3Target(s3.resolve_account(store, "eu-west-1", "", ""), "b", "x")
     target.prepare_upload("x.db", size=1, seconds=60.0)
     write("second")
     SIGNED_BY.clear()
@@ -123,7 +123,7 @@ def test_aws_tools_that_get_no_credentials_are_told_of_in_a_line(aws: Path, conf
     """As when a login has expired.  What they were answered may be a secret."""
     (aws / "config").write_text(f"[default]\n{config}\n")
     with pytest.raises(TargetFailed, match="`aws sts get-caller-identity`") as refused:
-        s3.account("", "eu-west-1", "", "")
+        s3.resolve_account("", "eu-west-1", "", "")
     assert "planted" not in str(refused.value)
 
 
@@ -142,7 +142,7 @@ def test_a_token_lasts_as_long_as_the_upload(store: str, aws: Path) -> None:
         return parse_qs(urlsplit(way.parts[0]).query)["X-Amz-Security-Token"][0]
 
     offer("first", 30)
-    target = s3.S3Target(s3.account(store, "eu-west-1", "", ""), "b", "x")
+    target = s3.S3Target(s3.resolve_account(store, "eu-west-1", "", ""), "b", "x")
     offer("second", 60)
     assert token_for(20 * 60) == "first"
     assert token_for(40 * 60) == "second"
@@ -159,7 +159,7 @@ def test_a_token_lasts_as_long_as_the_upload(store: str, aws: Path) -> None:
 )
 def test_a_server_is_asked_by_the_host_that_was_signed(given: str, asked: str) -> None:
     """Or it says SignatureDoesNotMatch."""
-    assert s3.account(given, "eu-west-1", "k", "s").endpoint == asked
+    assert s3.resolve_account(given, "eu-west-1", "k", "s").endpoint == asked
 
 
 def test_every_region_has_its_domain() -> None:
@@ -169,4 +169,6 @@ def test_every_region_has_its_domain() -> None:
     assert len(regions) > 30
     for region, suffix in regions.items():
         if not region.endswith("-global"):
-            assert s3.account("", region, "k", "s").endpoint == f"https://s3.{region}.{suffix}"
+            assert (
+                s3.resolve_account("", region, "k", "s").endpoint == f"https://s3.{region}.{suffix}"
+            )

@@ -77,7 +77,7 @@ def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifes
     way = target.prepare_upload(file, size=len(sent), seconds=60.0)
     target.finish(file, way, send(way, sent))
     made = manifest(name, sent)
-    repository.count(made, seconds=60.0)
+    repository.verify_and_commit(made, seconds=60.0)
     return made
 
 
@@ -125,7 +125,7 @@ def test_what_comes_back_otherwise_never_counts(target: Target, wrong: str) -> N
     way = target.prepare_upload(name + ".db", size=len(sent), seconds=60.0)
     target.finish(name + ".db", way, send(way, stored))
     with pytest.raises(TargetFailed, match="damaged"):
-        repository.count(manifest(name, sent), seconds=60.0)
+        repository.verify_and_commit(manifest(name, sent), seconds=60.0)
     assert repository.catalogue().backups == ()
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import grpc
 
-from etcdmesos.adapters.etcd.grpc_call import messages
+from etcdmesos.adapters.etcd.grpc_call import call_grpc
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.backups.changes import Change, Revision
@@ -36,7 +36,7 @@ class Etcd:
 
     def stream(self, method: str, request: bytes):
         method = f"/etcdserverpb.{method}"
-        return messages(self.url, method, request, idle_seconds=PATIENCE, seconds=LIMIT)
+        return call_grpc(self.url, method, request, idle_seconds=PATIENCE, seconds=LIMIT)
 
     def call(self, method: str, fields: dict | bytes = b"") -> Message:
         request = encoded(fields) if isinstance(fields, dict) else fields

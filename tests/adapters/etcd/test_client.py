@@ -16,9 +16,9 @@ import pytest
 
 from etcdmesos import discovery
 from etcdmesos.adapters.certificates.identity import Identity
-from etcdmesos.adapters.etcd.client import client_of, list_members
+from etcdmesos.adapters.etcd.client import cluster_client, list_members
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.http import Deadline, ask
+from etcdmesos.adapters.etcd.http import Deadline, send_request
 from etcdmesos.adapters.etcd.user import EtcdUser
 from tests.support.real_etcd import (
     PATIENCE,
@@ -52,7 +52,7 @@ def urls(cluster: EtcdCluster) -> str:
 
 
 def client(cluster: EtcdCluster, user: str = ROOT) -> Any:
-    return client_of(urls(cluster).split(","), PATIENCE, *user.split(":"))
+    return cluster_client(urls(cluster).split(","), PATIENCE, *user.split(":"))
 
 
 def forgotten() -> None:
@@ -137,7 +137,7 @@ def test_a_member_that_is_cut_off_from_the_others_is_left(version: str, tmp_path
     long.  (The other one is of another cluster here, which a client does not see.)"""
     with etcd_cluster(version, 2, tmp_path / "a") as apart, etcd_cluster(version, 1, tmp_path) as b:
         urls = [apart.members[0].client_url, b.members[0].client_url]
-        with client_of(urls, PATIENCE) as ours, client_of(urls, PATIENCE) as renewing:
+        with cluster_client(urls, PATIENCE) as ours, cluster_client(urls, PATIENCE) as renewing:
             events, _ = ours.watch("key")
             ours.put("key", "before")
             renewing.get("key")
@@ -155,7 +155,7 @@ def test_a_member_that_is_cut_off_from_the_others_is_left(version: str, tmp_path
 def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
     """Where no member knows one, as during an election, etcd keeps it until there is one."""
     with etcd_cluster(VERSIONS[-1], 2, tmp_path) as cluster:
-        with client_of(urls(cluster).split(","), PATIENCE) as ours:
+        with cluster_client(urls(cluster).split(","), PATIENCE) as ours:
             ours.put("key", "before")
             first, second = cluster.members
             second.kill()
@@ -167,7 +167,7 @@ def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
 def test_a_client_that_watches_does_nothing_while_no_member_answers(tmp_path: Path) -> None:
     """It would ask hundreds of times a second."""
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as cluster:
-        with client_of([cluster.members[0].client_url], PATIENCE) as ours:
+        with cluster_client([cluster.members[0].client_url], PATIENCE) as ours:
             events, _ = ours.watch("key")
             cluster.members[0].kill()
             with pytest.raises(discovery.etcd3.exceptions.ConnectionFailedError):
@@ -219,7 +219,9 @@ def set_password(cluster: EtcdCluster, old: str, new: str) -> None:
 
 def _logins(cluster: EtcdCluster) -> int:
     """How many times etcd had to compute a slow hash."""
-    said = ask(cluster.members[0].client_url, "/metrics", Deadline.of(PATIENCE)).body.decode()
+    said = send_request(
+        cluster.members[0].client_url, "/metrics", Deadline.from_now(PATIENCE)
+    ).body.decode()
     return sum(
         int(line.split()[-1])
         for line in said.splitlines()

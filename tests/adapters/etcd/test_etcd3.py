@@ -20,13 +20,13 @@ theirs = descriptor_pb2.FileDescriptorProto(
 descriptor_pool.Default().AddSerializedFile(theirs.SerializeToString())
 
 from etcdmesos import discovery
-from etcdmesos.adapters.etcd.client import client_of
+from etcdmesos.adapters.etcd.client import cluster_client
 
 assert issubclass(discovery.etcd3.exceptions.ConnectionFailedError, discovery.etcd3.Etcd3Exception)
 import etcd3
 from etcd3.etcdrpc import kv_pb2, rpc_pb2
 
-with client_of([sys.argv[1]], timeout=10) as client:
+with cluster_client([sys.argv[1]], timeout=10) as client:
     assert isinstance(client, etcd3.Etcd3Client)
     compare, put = client.transactions.version, client.transactions.put
     assert client.transaction([compare("key") == 0], [put("key", "1")], [])[0]

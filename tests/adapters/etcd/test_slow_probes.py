@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.response_time import response_delay
@@ -44,7 +44,7 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
     user = EtcdUser(lambda: ("root", "secret")) if with_user else None
     if with_user:
         enable_users(member.version, member.client_url, "root:secret")
-    Gateway(member.client_url, PATIENCE, user).read_nothing()
+    Gateway(member.client_url, PATIENCE, user).check_read_access()
     probe = ProbeMember(member="m", client_url=member.client_url, with_fsyncs=True, timed=True)
 
     def blocked_probe():
@@ -68,10 +68,10 @@ def test_a_probe_with_a_token_waits_for_a_late_tls_handshake(tmp_path, monkeypat
         url = member.client_url = member.client_url.replace("http:", "https:")
         tls = "--cert-file=m.crt", "--key-file=m.key"
         member.start(f"{member.name}={member.peer_url}", options=tls)
-        gateway = Gateway(url, 12.0, user, of_files("ca.crt", "m.crt", "m.key"))
+        gateway = Gateway(url, 12.0, user, identity_from_files("ca.crt", "m.crt", "m.key"))
         until(gateway.status, "etcd serves", ignoring=(GatewayError,))
         enable_users(member.version, url, "root:secret", "--cacert=ca.crt")
-        until(lambda: gateway.read_nothing() or user.token, "the user has a token")
+        until(lambda: gateway.check_read_access() or user.token, "the user has a token")
 
         member.signal(signal.SIGSTOP)
         threading.Timer(gateway.timeout / 6, member.signal, [signal.SIGCONT]).start()

@@ -19,7 +19,7 @@ from etcdmesos.adapters.etcd.http import Deadline
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.without_login import members_at
+from etcdmesos.adapters.etcd.without_login import members_at_peer_url
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import CommandFailed, MemberProbed, ProgressMade
 from etcdmesos.errors import BadUsage
@@ -106,7 +106,7 @@ def test_a_quorum_that_serves_is_seen_without_a_user(guarded: EtcdCluster) -> No
     listing = Gateway(guarded.members[0].client_url, PATIENCE).list_members()
     assert {entry.name for entry in listing.members} == {"m0", "m1", "m2"}
     assert listing.refusal == "etcdserver: user name is empty"
-    by_peer = members_at(guarded.members[0].peer_url, Deadline.of(PATIENCE))
+    by_peer = members_at_peer_url(guarded.members[0].peer_url, Deadline.from_now(PATIENCE))
     assert by_peer.cluster_id == listing.cluster_id
     assert {entry.id for entry in by_peer.members} == {entry.id for entry in listing.members}
 

@@ -13,9 +13,9 @@ import pytest
 
 from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.change_log.tail import Tail
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.etcd import etcdrpc, watch
-from etcdmesos.adapters.etcd.client import client_of_one, grpc
+from etcdmesos.adapters.etcd.client import grpc, member_client
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd.user import EtcdUser
@@ -55,7 +55,7 @@ class Etcd:
         self.gateway = Gateway(self.url, PATIENCE, None, tls_identity)
         until(lambda: self.gateway.status().leader, "a leader", ignoring=(GatewayError,))
         self.cluster_id = self.gateway.status().cluster_id
-        self.client = stack.enter_context(client_of_one(self.url, PATIENCE, tls_identity))
+        self.client = stack.enter_context(member_client(self.url, PATIENCE, tls_identity))
         self.auth = rpc.AuthStub(self.client.channel)
         self.token = ""
         self.taken: list[Revision] = []
@@ -127,7 +127,7 @@ def secured(version: str, folder: Path, certificates: Path, *options: str) -> It
         cluster.members.append(member)
         member.client_url = member.client_url.replace("http:", "https:")
         member.start(f"m={member.peer_url}", options=(*tls, "--client-cert-auth", *quick, *options))
-        etcd = Etcd(member, of_files(ca, certificate, key), stack)
+        etcd = Etcd(member, identity_from_files(ca, certificate, key), stack)
         etcd.add_root()
         yield etcd
 
@@ -197,7 +197,7 @@ def test_knows_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
 
     def ttls(last: int) -> list[tuple[int, int]]:
         until(lambda: (state := tail.state()).last == last and not state.awaits_ttls, "all TTLs")
-        return [lease for revision in tail.whole().revisions for lease in revision.leases]
+        return [lease for revision in tail.as_segment().revisions for lease in revision.leases]
 
     expected = [*((n, 600 + n) for n in range(1, 120)), (120, 0), (2**64 - 5, 595)]
     with closing(
@@ -218,7 +218,9 @@ def test_knows_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
 
 
 def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificates: Path) -> None:
-    root = of_files(*(str(certificates / name) for name in ("ca.crt", "root.crt", "root.key")))
+    root = identity_from_files(
+        *(str(certificates / name) for name in ("ca.crt", "root.crt", "root.key"))
+    )
     with closing(
         Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, tls_identity=root)
     ) as following:
@@ -232,7 +234,9 @@ def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificate
 @pytest.mark.parametrize("tls", [False, True])
 def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) -> None:
     ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
-    scheme, tls_identity = ("https", of_files(ca, certificate, key)) if tls else ("http", None)
+    scheme, tls_identity = (
+        ("https", identity_from_files(ca, certificate, key)) if tls else ("http", None)
+    )
     options = [f"--cert-file={certificate}", f"--key-file={key}"] * tls
     options.append(f"--listen-client-http-urls={scheme}://127.0.0.1:0")
     with etcd_cluster("3.5.30", 0, tmp_path) as cluster:
@@ -240,7 +244,7 @@ def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) 
         cluster.members.append(member)
         url = member.client_url = member.client_url.replace("http", scheme)
         member.start(f"m={member.peer_url}", options=options)
-        with client_of_one(url, PATIENCE, tls_identity) as client:
+        with member_client(url, PATIENCE, tls_identity) as client:
             header = until(lambda: client.put("a", "b"), "a write", ignoring=(Exception,)).header
         with closing(
             Watch(url, f"{header.cluster_id:x}", 1, lambda _: None, tls_identity=tls_identity)
@@ -359,7 +363,7 @@ def test_needs_no_quorum(version: str, tmp_path: Path) -> None:
         etcd.add_root()
         etcd.enable_users()
         user = EtcdUser(lambda: ("root", "secret"))
-        Gateway(etcd.url, PATIENCE, user).read_nothing()
+        Gateway(etcd.url, PATIENCE, user).check_read_access()
         last = etcd.put("a", lease=etcd.client.lease(600, lease_id=7).id)
         leader.kill()
         following = Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, user=user)

@@ -53,7 +53,7 @@ def test_reads_the_users_again_until_all_committed_entries_are_applied(member):
     with closing(WatchedMember(member.url, "7", None, None)) as watched:
 
         def auth_enabled():
-            return watched.look(Deadline.of(LIMIT))[1].enabled
+            return watched.read_state(Deadline.from_now(LIMIT))[1].enabled
 
         assert auth_enabled() is False
         member.commit_index += 1

@@ -7,13 +7,13 @@ import random
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.backups.keys import Difference, Entry
 from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
 
 
-def write(keys: Keys, texts: dict[bytes, bytes]) -> None:
+def write(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
     """All of `texts`, where no key may be there yet."""
     wanted = [Entry(key=key, value=value) for key, value in texts.items()]
     for first in range(0, len(wanted), 100):
@@ -27,7 +27,7 @@ def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
     chance = random.Random(version)
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         gateway = Gateway(cluster.members[0].client_url, PATIENCE)
-        keys = Keys([gateway])
+        keys = KeyClient([gateway])
         texts = {
             f"/{n % 7}/{n:05}".encode(): chance.randbytes(chance.choice((0, 10, 5000)))
             for n in range(3000)
@@ -42,7 +42,7 @@ def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
         with Database(path) as database:
             for prefix in (b"/", b"/3/", b"/5/", b"/none/"):
                 found = list(database.newest(prefix))
-                assert found == list(keys.below(prefix))
+                assert found == list(keys.read_prefix(prefix))
         assert len(found) == 0
 
 

@@ -17,12 +17,17 @@ from starlette.routing import Route
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import Identity
-from etcdmesos.adapters.http.connection import MOST_CONNECTIONS, SAID_SECONDS, Door, Patience
+from etcdmesos.adapters.http.connection import (
+    MAX_CONNECTIONS,
+    WARNING_INTERVAL_SECONDS,
+    ClientTimeouts,
+    LimitedListener,
+)
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.certificates.contents import DAY, scheduler_contents
 
 HOST = "127.0.0.1"
-PATIENCE = Patience(request=60.0, stall=60.0)
+PATIENCE = ClientTimeouts(request=60.0, stall=60.0)
 REQUEST = b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
 
 
@@ -43,9 +48,11 @@ def identity(tmp_path_factory) -> Identity:
 
 
 @contextlib.contextmanager
-def serving(tls: ssl.SSLContext | None, patience: Patience = PATIENCE) -> Iterator[HttpServer]:
+def serving(
+    tls: ssl.SSLContext | None, patience: ClientTimeouts = PATIENCE
+) -> Iterator[HttpServer]:
     app = Starlette(routes=[Route("/", hello)])
-    server = HttpServer(app, HOST, 0, patience=patience, tls=tls)
+    server = HttpServer(app, HOST, 0, timeouts=patience, tls=tls)
     server.start()
     try:
         yield server
@@ -73,9 +80,9 @@ def test_who_asks_over_tls_is_answered_however_many_shake_no_hand(
     identity, caplog, monkeypatch
 ) -> None:
     """They are counted before the handshake; the first of them make room."""
-    monkeypatch.setattr(Door, "_said_at", -SAID_SECONDS)
-    with serving(identity.serving()) as server, contextlib.ExitStack() as stack:
-        crowd = [stack.enter_context(connected(server)) for _ in range(MOST_CONNECTIONS + 40)]
+    monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
+    with serving(identity.server_context()) as server, contextlib.ExitStack() as stack:
+        crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS + 40)]
         plain = stack.enter_context(connected(server))
         with identity.context.wrap_socket(plain, server_hostname=HOST) as client:
             assert b"200 OK" in answer(client)
@@ -85,8 +92,8 @@ def test_who_asks_over_tls_is_answered_however_many_shake_no_hand(
 
 def test_a_handshake_that_does_not_come_to_an_end_is_cut(identity) -> None:
     """It has as long as a request."""
-    patience = Patience(request=0.5, stall=60.0)
-    with serving(identity.serving(), patience) as server, connected(server) as client:
+    patience = ClientTimeouts(request=0.5, stall=60.0)
+    with serving(identity.server_context(), patience) as server, connected(server) as client:
         began = time.monotonic()
         assert client.recv(1) == b""
         assert time.monotonic() - began < 30
@@ -94,7 +101,7 @@ def test_a_handshake_that_does_not_come_to_an_end_is_cut(identity) -> None:
 
 def test_a_process_without_descriptors_says_so_once(caplog, monkeypatch) -> None:
     """And takes clients again as soon as it has some."""
-    monkeypatch.setattr(Door, "_said_at", -SAID_SECONDS)
+    monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with serving(None) as server, contextlib.ExitStack() as stack:
         clients = [stack.enter_context(socket.socket()) for _ in range(20)]

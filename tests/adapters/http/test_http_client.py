@@ -11,7 +11,7 @@ import pytest
 
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import (
-    BadAnswer,
+    BadResponse,
     Cancellation,
     Limits,
     NotConnected,
@@ -174,8 +174,8 @@ def keepalive_timers(port):
         (b"HTTP/1.1 200 OK\r\nX: y\r\n", RequestFailed),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf", RequestFailed),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", RequestFailed),
-        (b"SSH-2.0-OpenSSH_9.2\r\n", BadAnswer),
-        (HEAD + b"x" * 1001, BadAnswer),
+        (b"SSH-2.0-OpenSSH_9.2\r\n", BadResponse),
+        (HEAD + b"x" * 1001, BadResponse),
     ],
 )
 def test_half_an_answer_is_none(answer, kind):

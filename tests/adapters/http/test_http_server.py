@@ -25,10 +25,10 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 
 from etcdmesos.adapters.http.connection import (
-    MOST_CONNECTIONS,
-    SAID_SECONDS,
-    Door,
-    Patience,
+    MAX_CONNECTIONS,
+    WARNING_INTERVAL_SECONDS,
+    ClientTimeouts,
+    LimitedListener,
 )
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.server import HttpServer
@@ -191,7 +191,7 @@ def test_who_connects_while_it_closes_is_not_left_waiting(server: HttpServer) ->
 @pytest.fixture
 def impatient() -> Iterator[HttpServer]:
     """A server that cuts whoever is slow soon, though not whom a busy machine keeps waiting."""
-    server = HttpServer(app(), "127.0.0.1", 0, patience=Patience(request=1.0, stall=1.0))
+    server = HttpServer(app(), "127.0.0.1", 0, timeouts=ClientTimeouts(request=1.0, stall=1.0))
     server.start()
     yield server
     server.close()
@@ -247,8 +247,8 @@ def test_who_takes_nothing_of_an_answer_is_cut() -> None:
 
         return StreamingResponse(blocks())
 
-    patience = Patience(request=10.0, stall=0.2)
-    server = HttpServer(Starlette(routes=[Route("/", hoard)]), "127.0.0.1", 0, patience=patience)
+    patience = ClientTimeouts(request=10.0, stall=0.2)
+    server = HttpServer(Starlette(routes=[Route("/", hoard)]), "127.0.0.1", 0, timeouts=patience)
     server.start()
     with connected(server) as client:
         client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -268,9 +268,9 @@ def test_who_asks_is_answered_however_many_ask_nothing(
     server: HttpServer, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Who has been silent for the longest time makes room, and that is said once."""
-    monkeypatch.setattr(Door, "_said_at", -SAID_SECONDS)
+    monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     with contextlib.ExitStack() as stack:
-        crowd = [stack.enter_context(connected(server)) for _ in range(MOST_CONNECTIONS + 50)]
+        crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS + 50)]
         for client in (stack.enter_context(connected(server)), crowd[-1]):
             client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
             assert b"200 OK" in until_cut(client)
@@ -283,12 +283,12 @@ def test_who_asks_is_answered_however_many_ask_nothing(
 def test_who_comes_when_all_others_are_answered(spares: bool) -> None:
     """Where files are fetched there is no room; where events are told the first one makes it, as a
     supervisor may ask whether we live."""
-    patience = Patience(request=60.0, stall=60.0, spares_answers=spares)
-    server = HttpServer(app(), "127.0.0.1", 0, patience=patience)
+    patience = ClientTimeouts(request=60.0, stall=60.0, protects_responses=spares)
+    server = HttpServer(app(), "127.0.0.1", 0, timeouts=patience)
     server.start()
     with contextlib.ExitStack() as stack:
         stack.callback(server.close)
-        crowd = [stack.enter_context(connected(server)) for _ in range(MOST_CONNECTIONS)]
+        crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS)]
         for client in crowd:
             client.sendall(b"GET /halting HTTP/1.1\r\nHost: h\r\n\r\n")
             assert client.recv(1) == b"H"

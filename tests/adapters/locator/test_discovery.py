@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos import discovery
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.certificates.contents import members_name
@@ -196,7 +196,7 @@ def test_by_a_certificate_that_is_for_a_user(
 def _check_what_a_proxy_makes_a_member_log(master_address: str, member: EtcdProcess) -> None:
     """Lookups and checks without a user log no errors, and still notice the loss of the quorum."""
     files = {"ca_file": "ca.crt", "cert_file": "m.crt", "key_file": "m.key"}
-    identity = of_files(*files.values())
+    identity = identity_from_files(*files.values())
     [voter] = discovery.discover(master_address, "c", **files).voters
     results = queue.Queue()
     with closing(MemberChecks(results.put, identity)) as checks:

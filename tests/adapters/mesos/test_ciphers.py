@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.x509.oid import NameOID
 
 from etcdmesos.adapters.certificates.authority import private_pem
-from etcdmesos.adapters.certificates.identity import of_files, of_this_machine
-from etcdmesos.adapters.mesos.executor import agent_of
+from etcdmesos.adapters.certificates.identity import identity_from_files, system_tls_context
+from etcdmesos.adapters.mesos.executor import agent_from_environment
 
 BY_DEFAULT = (
     "AES128-SHA:AES256-SHA:RC4-SHA:DHE-RSA-AES128-SHA:DHE-DSS-AES128-SHA:DHE-RSA-AES256-SHA:"
@@ -55,9 +55,13 @@ def test_everybody_has_a_cipher_in_common_with_mesos(certificate, monkeypatch) -
         "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "true",
         "LIBPROCESS_SSL_CA_FILE": certificate,
     }
-    executor = agent_of(environment).tls_identity
+    executor = agent_from_environment(environment).tls_identity
     assert executor is not None
-    for context in (of_files(certificate, "", "")().context, of_this_machine(), executor().context):
+    for context in (
+        identity_from_files(certificate, "", "")().context,
+        system_tls_context(),
+        executor().context,
+    ):
         master = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         master.maximum_version = ssl.TLSVersion.TLSv1_2
         master.set_ciphers(BY_DEFAULT)

@@ -53,7 +53,7 @@ def test_the_port_has_a_default() -> None:
 )
 def test_a_redirect_leads_no_secret_into_the_clear(location: str) -> None:
     """Who speaks HTTPS goes on so, whatever the master says."""
-    assert str(MasterAddress.parse("https://a").redirected(location)) == "https://other:5050"
+    assert str(MasterAddress.parse("https://a").redirect_target(location)) == "https://other:5050"
 
 
 @pytest.mark.parametrize("seconds", [-1.0, float("nan"), float("inf")])

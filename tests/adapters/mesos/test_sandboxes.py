@@ -12,11 +12,11 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.mesos.http import Credentials
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.master_reading import Unreadable
-from etcdmesos.adapters.mesos.sandbox_reading import PIECE_BYTES, Piece, Sandboxes
+from etcdmesos.adapters.mesos.sandbox_reading import CHUNK_BYTES, FileChunk, Sandboxes
 from etcdmesos.mesos.master_state import summarize_stderr
 from tests.support.tls_front import tls_front
 
@@ -89,7 +89,7 @@ def mesos(content: bytes, status: int = 200, agent: str = "agent-1", tls: Path |
             front = closing.enter_context(tls_front(f"127.0.0.1:{port}", tls, places=["localhost"]))
             port, tls_identity = (
                 front.port,
-                of_files(front.ca_file, front.cert_file, front.key_file),
+                identity_from_files(front.ca_file, front.cert_file, front.key_file),
             )
         credentials = Credentials(principal="etcd", secret="of the test")
         master = FixedMaster(f"localhost:{port}", secure=tls is not None)
@@ -97,7 +97,7 @@ def mesos(content: bytes, status: int = 200, agent: str = "agent-1", tls: Path |
 
 
 def test_the_end_of_a_file_is_read():
-    content = b"a line\n" * PIECE_BYTES + b"caf\xe9\n"
+    content = b"a line\n" * CHUNK_BYTES + b"caf\xe9\n"
     with mesos(content) as sandboxes:
         piece = sandboxes.read("agent-1", "/x/stderr")
     assert piece.text.endswith("a line\ncaf\ufffd\n")
@@ -107,8 +107,8 @@ def test_the_end_of_a_file_is_read():
 
 def test_a_file_is_read_on_from_where_it_ended():
     with mesos("é and more".encode()) as sandboxes:
-        assert sandboxes.read("agent-1", "/x", 2) == Piece(text=" and more", end=11)
-        assert sandboxes.read("agent-1", "/x", 11) == Piece(text="", end=11)
+        assert sandboxes.read("agent-1", "/x", 2) == FileChunk(text=" and more", end=11)
+        assert sandboxes.read("agent-1", "/x", 11) == FileChunk(text="", end=11)
 
 
 def test_agents_with_certificates_for_their_names_are_asked_by_name(tmp_path):

@@ -63,7 +63,7 @@ class Network(ExitStack):
         self.callback(self.front.close)
 
     def member(self, *, tls=False, name="member"):
-        context = self.identity(name).serving()
+        context = self.identity(name).server_context()
         context.verify_mode = ssl.CERT_REQUIRED
         context.load_verify_locations(self.folder / "ca.crt")
         context.set_alpn_protocols(["h2", "http/1.1"])

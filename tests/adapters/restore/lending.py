@@ -18,7 +18,7 @@ from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
-from etcdmesos.adapters.sandbox.downloads import download
+from etcdmesos.adapters.sandbox.downloads import download_snapshot
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot
@@ -87,7 +87,7 @@ def scheduler(
             relay=relay,
             address=address,
             snapshots=Snapshots(
-                tools=tools or nothing, opener=opener, cluster=CLUSTER, elsewhere=elsewhere
+                tools=tools or nothing, opener=opener, cluster=CLUSTER, open_url=elsewhere
             ),
         )
         try:
@@ -111,7 +111,7 @@ def fetch_of(lent: SnapshotPublished, **changes: Any) -> FetchSnapshot:
 
 
 def fetched(fetch: FetchSnapshot, sandbox: Path) -> SavedSnapshot:
-    return download(fetch, sandbox, lambda: None)
+    return download_snapshot(fetch, sandbox, lambda: None)
 
 
 class Backups:
@@ -141,5 +141,5 @@ class Backups:
             sha256=hashlib.sha256(content).hexdigest(),
             tool="test",
         )
-        self.repository.count(made, seconds=10.0)
+        self.repository.verify_and_commit(made, seconds=10.0)
         return made

@@ -20,7 +20,7 @@ from etcdmesos.adapters.etcd_files.rewrite import facts_of, rewrite
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.sandbox.extension import write_extended
-from etcdmesos.adapters.sandbox.files import NotInSandbox
+from etcdmesos.adapters.sandbox.files import SandboxError
 from etcdmesos.backups.change_stream import decode_stream, encode_stream
 from etcdmesos.backups.changes import BadSegment, Extent, Segment
 from etcdmesos.cluster.state.commands import FindChanges, FindStoredChanges, PublishChanges
@@ -153,7 +153,7 @@ def test_a_damaged_segment_ends_the_log_and_is_named(snapshot, tmp_path) -> None
         found = here.asks(FindStoredChanges(cluster_id=ID, after=LAST)).found
         assert (found.last, found.end) == (50, 80)
         assert f"{file.name} is damaged" in found.damage
-        with pytest.raises(NotInSandbox, match=file.name):
+        with pytest.raises(SandboxError, match=file.name):
             here.extends(snapshot, 80, tmp_path)
         assert list((tmp_path / "reseed/2").iterdir()) == []
         assert logged_keys(here.extends(snapshot, 50, tmp_path)) == set(range(LAST + 1, 51))

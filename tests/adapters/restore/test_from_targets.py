@@ -14,9 +14,9 @@ import pytest
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
-from etcdmesos.adapters.restore.checking import checked
-from etcdmesos.adapters.sandbox.downloads import download
-from etcdmesos.adapters.sandbox.files import NotInSandbox
+from etcdmesos.adapters.restore.checking import check_restore_source
+from etcdmesos.adapters.sandbox.downloads import download_snapshot
+from etcdmesos.adapters.sandbox.files import SandboxError
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import CheckBackup, UnpublishSnapshot
@@ -105,7 +105,7 @@ def test_a_folder_that_was_copied_for_another_cluster_says_so(server: FileServer
     backups = backups_at(server)
     backups.add(CONTENT)
     wanted = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
-    event = checked(wanted, BackupRepository(backups.target, "staging", lambda: 0.0))
+    event = check_restore_source(wanted, BackupRepository(backups.target, "staging", lambda: 0.0))
     assert isinstance(event, BackupDamaged)
     assert "from another cluster" in event.reason
 
@@ -118,10 +118,10 @@ def test_an_address_is_void_after_its_time_and_when_another_is_given(
     first = here.lends(point)
     second = here.lends(point)
     for url in (first.url, second.url[:-1] + ("a" if second.url[-1] != "a" else "b")):
-        with pytest.raises(NotInSandbox, match="404"):
+        with pytest.raises(SandboxError, match="404"):
             fetched(fetch_of(first, url=url), tmp_path)
     assert fetched(fetch_of(second), tmp_path).size == len(CONTENT)
-    with pytest.raises(NotInSandbox, match="404"):
+    with pytest.raises(SandboxError, match="404"):
         fetched(fetch_of(here.lends(point, seconds=0.0)), tmp_path)
 
 
@@ -133,15 +133,15 @@ def test_an_address_is_good_for_one_whole_fetch_and_until_the_restore_ends(
     backups_at(server).add(CONTENT)
     lent = here.lends(here.sound())
     server.faults.cut_reading_after = 1_000_000
-    with pytest.raises(NotInSandbox, match="ends after"):
+    with pytest.raises(SandboxError, match="ends after"):
         fetched(fetch_of(lent), tmp_path)
     server.faults.heal()
     assert fetched(fetch_of(lent), tmp_path).size == len(CONTENT)
-    with pytest.raises(NotInSandbox, match="404"):
+    with pytest.raises(SandboxError, match="404"):
         fetched(fetch_of(lent), tmp_path)
     another = here.lends(here.sound())
     here.asks(UnpublishSnapshot())
-    with pytest.raises(NotInSandbox, match="404"):
+    with pytest.raises(SandboxError, match="404"):
         fetched(fetch_of(another), tmp_path)
 
 
@@ -159,7 +159,7 @@ def test_an_executor_keeps_only_what_was_ordered(
     """Otherwise there is no such file, and nothing half."""
     backups_at(server).add(CONTENT)
     lent = here.lends(here.sound())
-    with pytest.raises(NotInSandbox, match=says) as caught:
+    with pytest.raises(SandboxError, match=says) as caught:
         fetched(fetch_of(lent, **changes), tmp_path)
     assert lent.url not in str(caught.value)
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
@@ -173,12 +173,12 @@ def test_a_source_that_breaks_off_or_stalls_ends_the_fetching(
     backups_at(server).add(CONTENT)
     point = here.sound()
     server.faults.cut_reading_after = 1_000_000
-    with pytest.raises(NotInSandbox, match="ends after"):
+    with pytest.raises(SandboxError, match="ends after"):
         fetched(fetch_of(here.lends(point)), tmp_path)
     server.faults.heal()
     server.faults.free.clear()
     server.faults.stall_reading = True
-    with pytest.raises(NotInSandbox, match="no answer"):
+    with pytest.raises(SandboxError, match="no answer"):
         fetched(fetch_of(here.lends(point)), tmp_path)
     server.faults.heal()
     assert fetched(fetch_of(here.lends(point)), tmp_path).size == len(CONTENT)
@@ -192,7 +192,7 @@ def test_a_target_that_refuses_is_told_to_the_executor(
     made = backups.add(CONTENT)
     point = here.sound()
     backups.target.delete(f"{made.name}.db")
-    with pytest.raises(NotInSandbox, match=r"answered 502: reading .*refused with 404") as caught:
+    with pytest.raises(SandboxError, match=r"answered 502: reading .*refused with 404") as caught:
         fetched(fetch_of(here.lends(point)), tmp_path)
     assert "planted" not in str(caught.value)
 
@@ -204,10 +204,10 @@ def test_fetching_ends_when_it_is_not_wanted_any_more(
     lent = here.lends(here.sound())
 
     def go_on() -> None:
-        raise NotInSandbox("cancelled")
+        raise SandboxError("cancelled")
 
-    with pytest.raises(NotInSandbox, match="cancelled"):
-        download(fetch_of(lent), tmp_path, go_on)
+    with pytest.raises(SandboxError, match="cancelled"):
+        download_snapshot(fetch_of(lent), tmp_path, go_on)
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
 
@@ -220,6 +220,6 @@ def test_a_damaged_snapshot_is_seen_by_its_own_hash_alone() -> None:
             if damaged:
                 content = content[:10] + b"!" + content[11:]
             for at in range(0, len(content), step):
-                found.take(content[at : at + step])
-            assert found.sound is not damaged
+                found.update(content[at : at + step])
+            assert found.is_intact is not damaged
             assert (found.size, found.sha256) == (4096, hashlib.sha256(content).hexdigest())

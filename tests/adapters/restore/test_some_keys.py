@@ -12,7 +12,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
-from etcdmesos.adapters.etcd.keys import Keys, put_back
+from etcdmesos.adapters.etcd.keys import KeyClient, put_back
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import keys as backup_keys
 from etcdmesos.backups.keys import Difference, Entry, KeyRestoreOptions, Kind
@@ -37,7 +37,7 @@ def keys(cluster):
     """Without any key."""
     url = cluster.members[0].client_url
     etcdctl(VERSION, url, "del", "", "--prefix")
-    return Keys([Gateway(url, PATIENCE)])
+    return KeyClient([Gateway(url, PATIENCE)])
 
 
 def entries(texts, lease=0):
@@ -51,7 +51,7 @@ def write(keys, texts):
 
 
 def texts_below(keys, prefix=b"/"):
-    return {one.key.decode(): one.value.decode() for one in keys.below(prefix)}
+    return {one.key.decode(): one.value.decode() for one in keys.read_prefix(prefix)}
 
 
 def told(_outcome):
@@ -111,7 +111,7 @@ def test_leases(keys, cluster):
     assert texts_below(keys) == {"/dead": "old", "/living": "new"}
     put_back(backup, keys, KeyRestoreOptions(prefix=b"/", overwrite_leased=True), told)
     assert texts_below(keys) == {"/dead": "old", "/living": "old"}
-    found = {one.key: one.lease for one in keys.below(b"/")}
+    found = {one.key: one.lease for one in keys.read_prefix(b"/")}
     assert found == {b"/dead": 0, b"/living": int(lease, 16)}
 
 
@@ -166,7 +166,7 @@ def test_values_larger_than_pages_and_requests(tmp_path):
     and does not keep the others from being put back."""
     mib = 1024 * 1024
     with etcd_cluster(VERSION, 1, tmp_path / "etcd", f"--max-request-bytes={10 * mib}") as cluster:
-        keys = Keys([Gateway(cluster.members[0].client_url, PATIENCE)])
+        keys = KeyClient([Gateway(cluster.members[0].client_url, PATIENCE)])
         backup = {"/1": "old", "/2": "x" * 12 * mib, "/3": "y" * 7 * mib, "/4": "old"}
         write(keys, {"/3": backup["/3"]})
         write(keys, {"/1": "z" * 7 * mib, "/4": "new"})
@@ -193,8 +193,8 @@ def test_where_etcd_has_users(tmp_path):
         enable_users(VERSION, url, "root:secret")
         backup, wanted = entries({"/orders/1": "1"}), KeyRestoreOptions(prefix=b"/orders/")
         with pytest.raises(GatewayError, match="user name is empty"):
-            put_back(backup, Keys([Gateway(url, PATIENCE)]), wanted, told)
-        keys = Keys([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
+            put_back(backup, KeyClient([Gateway(url, PATIENCE)]), wanted, told)
+        keys = KeyClient([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
         assert put_back(backup, keys, wanted, told).done.total() == 1
         backup, wanted = (
             entries({"/app": "1", "/app-2": "2"}),
@@ -210,7 +210,7 @@ def test_reads_keep_answers_small(keys, cluster):
     for key in backup:
         write(keys, {key: large})
     with relayed(cluster.members[0].client_url) as (url, sizes):
-        watched = Keys([Gateway(url, PATIENCE)])
+        watched = KeyClient([Gateway(url, PATIENCE)])
         assert texts_below(watched) == dict.fromkeys(backup, large)
         stale = [Difference(in_backup=one, in_cluster=None) for one in entries(backup)]
         assert watched.put_back(stale) == stale
@@ -224,7 +224,7 @@ def test_the_next_member_is_asked_for_one_key(keys, cluster):
     write(keys, texts)
     member = cluster.members[0].client_url
     with relayed(member, answers=4) as (dying, _), relayed(member) as (other, sizes):
-        assert texts_below(Keys([Gateway(dying, PATIENCE), Gateway(other, PATIENCE)])) == texts
+        assert texts_below(KeyClient([Gateway(dying, PATIENCE), Gateway(other, PATIENCE)])) == texts
     assert sizes[0] < 20_000
 
 
@@ -232,7 +232,7 @@ def test_narrowed_ranges_miss_no_key(keys, monkeypatch):
     monkeypatch.setattr(paging, "RANGE_KEYS", 3)
     texts = {f"/{n * 7}": "" for n in range(200)}
     write(keys, {**texts, "0": "outside"})
-    assert [one.key.decode() for one in keys.below(b"/")] == sorted(texts)
+    assert [one.key.decode() for one in keys.read_prefix(b"/")] == sorted(texts)
 
 
 @contextmanager

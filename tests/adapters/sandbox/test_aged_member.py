@@ -11,7 +11,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd import etcdrpc as rpc
 from etcdmesos.adapters.sandbox import wal
-from etcdmesos.adapters.sandbox.files import sha256_of, size_of
+from etcdmesos.adapters.sandbox.files import disk_usage, sha256_of
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.cluster.state.commands import PublishChanges
 from etcdmesos.config import member_disk
@@ -40,7 +40,7 @@ def age(member, database):
         put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"x" * 100_000))
         while member.status().db_size < database:
             call(rpc.TxnRequest(success=[put]), PATIENCE)
-        while len(wal.files_of(member.folder / "data")) < DEFAULT_KEPT_LOG_FILES:
+        while len(wal.log_files(member.folder / "data")) < DEFAULT_KEPT_LOG_FILES:
             call(rpc.TxnRequest(failure=[put]), PATIENCE)
 
 
@@ -63,7 +63,7 @@ def test_a_snapshot_a_copy_the_change_log_and_the_seed(agent, tmp_path):
             while isinstance(event := posted.next(Event), ev.KeptRemoved):
                 pass
             assert isinstance(event, result), event
-            assert size_of(tmp_path) < room.limit
+            assert disk_usage(tmp_path) < room.limit
             return event
 
         url = member.client_url
@@ -84,4 +84,4 @@ def test_a_snapshot_a_copy_the_change_log_and_the_seed(agent, tmp_path):
         member.start(f"m0={member.peer_url}")
         until(member.leader, "the seed serves")
         assert member.status().revision == last
-        assert size_of(tmp_path) < room.limit
+        assert disk_usage(tmp_path) < room.limit

@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from etcdmesos.adapters.sandbox.files import NotInSandbox, free_bytes
-from etcdmesos.adapters.sandbox.own_data import move_in
+from etcdmesos.adapters.sandbox.files import SandboxError, free_bytes
+from etcdmesos.adapters.sandbox.own_data import attach_volume
 from etcdmesos.adapters.sandbox.reseed import ContainerDisk
 from etcdmesos.etcd.disk_budget import MARGIN_BYTES
 from etcdmesos.executor.commands import Room
@@ -50,12 +50,12 @@ def test_no_more_goes_than_is_needed(agent, sandbox):
     agent.flags = ENFORCED
     posted = Posted()
     disk = ContainerDisk(posted, sandbox)
-    disk.need(2 * MIB, room(7))
+    disk.require_space(2 * MIB, room(7))
     assert left(sandbox) == [*KEPT]
-    disk.need(2 * MIB, room(4))
+    disk.require_space(2 * MIB, room(4))
     assert left(sandbox) == [KEPT[2]]
     assert posted.next(KeptRemoved).paths == KEPT[:2]
-    disk.need(2 * MIB, room(3))
+    disk.require_space(2 * MIB, room(3))
     assert left(sandbox) == []
     assert (sandbox / "data/etcd-1/db").exists()
 
@@ -64,7 +64,9 @@ def test_a_full_disk_never_deletes_data_that_was_set_aside(agent, sandbox):
     """It may be the only copy of acknowledged writes."""
     agent.flags = ENFORCED
     more_than_is_free = 2 * free_bytes(sandbox)
-    ContainerDisk(Posted(), sandbox).make(more_than_is_free, room(2 * more_than_is_free // MIB))
+    ContainerDisk(Posted(), sandbox).free_space(
+        more_than_is_free, room(2 * more_than_is_free // MIB)
+    )
     assert left(sandbox) == [KEPT[2]]
 
 
@@ -72,9 +74,9 @@ def test_what_never_fits_is_refused(agent, sandbox):
     """The agent would end the container, and the member with it."""
     agent.flags = ENFORCED
     with pytest.raises(
-        NotInSandbox, match=r"the sandbox is limited to 18 MiB \(-sandbox-disk-limit\)"
+        SandboxError, match=r"the sandbox is limited to 18 MiB \(-sandbox-disk-limit\)"
     ):
-        ContainerDisk(Posted(), sandbox).need(2 * MIB, room(2))
+        ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(2))
     assert left(sandbox) == [KEPT[2]], "deleting it would not have helped"
 
 
@@ -84,13 +86,13 @@ def test_what_never_fits_is_refused(agent, sandbox):
 )
 def test_nothing_goes_for_a_limit_that_nobody_enforces(agent, sandbox, flags):
     agent.flags = flags
-    ContainerDisk(Posted(), sandbox).need(2 * MIB, room(2))
+    ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(2))
     assert left(sandbox) == [*KEPT]
 
 
 def test_an_agent_that_does_not_say_may_enforce_it(agent, sandbox):
     """Only snapshots are deleted, and nothing is refused for a limit that may not apply."""
-    ContainerDisk(Posted(), sandbox).need(2 * MIB, room(3))
+    ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(3))
     assert left(sandbox) == [KEPT[2]]
 
 
@@ -98,10 +100,10 @@ def test_on_a_volume_its_own_size_counts(agent, tmp_path):
     """The sandbox is small then, and nothing of a reseed is written there."""
     agent.flags = ENFORCED
     (tmp_path / "volume").mkdir()
-    with move_in(tmp_path, tmp_path / "volume"):
+    with attach_volume(tmp_path, tmp_path / "volume"):
         (tmp_path / "large.log").write_bytes(os.urandom(4 * MIB))
         disk = ContainerDisk(Posted(), tmp_path)
-        disk.need(2 * MIB, room(3))
+        disk.require_space(2 * MIB, room(3))
         (tmp_path / "data" / "db").write_bytes(os.urandom(2 * MIB))
-        with pytest.raises(NotInSandbox, match=r"the volume has 19 MiB \(-volume-size\)"):
-            disk.need(2 * MIB, room(3))
+        with pytest.raises(SandboxError, match=r"the volume has 19 MiB \(-volume-size\)"):
+            disk.require_space(2 * MIB, room(3))

@@ -16,7 +16,12 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.processes.child_process import CannotStart, environment, shorten, tail
+from etcdmesos.adapters.processes.child_process import (
+    CannotStart,
+    child_environment,
+    read_log_tail,
+    rotate_log,
+)
 from etcdmesos.adapters.sandbox.etcd_process import (
     EtcdProcess,
     MemberProbe,
@@ -174,7 +179,7 @@ def test_a_binary_that_is_not_executable_is_refused(tmp_path: Path) -> None:
 def test_etcd_reads_no_options_from_the_environment() -> None:
     """ETCD_NAME and the like would contradict the arguments; etcd then refuses to start."""
     given = {"PATH": "/bin", "ETCD_NAME": "x", "ETCD_MESOS_LOG_DIR": "y", "No_Proxy": "z"}
-    assert environment(given) == {"PATH": "/bin"}
+    assert child_environment(given) == {"PATH": "/bin"}
 
 
 # Running
@@ -269,11 +274,11 @@ def test_a_long_log_is_set_aside(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     with open(path, "ab", buffering=0) as writer:
         writer.write(b"a" * 100)
-        shorten(path, 99)
+        rotate_log(path, 99)
         writer.write(b"b")
     assert path.read_bytes() == b"b"
     assert (tmp_path / "etcd.log.1").read_bytes() == b"a" * 100
-    assert tail(path, 100) == "b"
+    assert read_log_tail(path, 100) == "b"
 
 
 def test_a_log_that_fills_the_disk_is_shortened_all_the_same(tmp_path: Path) -> None:
@@ -283,7 +288,7 @@ def test_a_log_that_fills_the_disk_is_shortened_all_the_same(tmp_path: Path) -> 
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (1_500_000, before[1]))
     try:
-        shorten(path, 99)
+        rotate_log(path, 99)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, before)
     assert path.read_bytes() == b""

@@ -28,7 +28,7 @@ def write_log(data, *files):
         path = data / wal.FOLDER / f"{number:016x}-{0:016x}.wal"
         with path.open("wb") as file:
             for kind, record in [(wal.METADATA, encoded({1: 1, 2: 2})), *records]:
-                frame, crc = wal.framed(kind, record, crc)
+                frame, crc = wal.encode_frame(kind, record, crc)
                 file.write(frame)
     return path
 

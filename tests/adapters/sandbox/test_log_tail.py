@@ -82,7 +82,7 @@ def test_a_membership_change_and_a_torn_record_in_the_tail(version, change, tmp_
         append(leader, writing("tail"))
         append(leader, writing("torn"))
         leader.kill()
-        [log] = wal.files_of(leader.folder / "data")
+        [log] = wal.log_files(leader.folder / "data")
         with log.open("r+b") as file:
             file.seek(file.read(65536).index(b"torn") // 512 * 512 + 1024)
             file.write(bytes(512))
@@ -117,5 +117,5 @@ def test_a_log_of_several_files_on_a_voter_and_a_learner(version, tmp_path):
         until(lambda: learner.status().revision == 66, "the learner has caught up")
         learner.kill()
         for member in (voter, learner):
-            assert len(wal.files_of(member.folder / "data")) == 2
+            assert len(wal.log_files(member.folder / "data")) == 2
             assert keys_of_copy(member) == ["k"] * 65

@@ -13,7 +13,7 @@ from etcdmesos.adapters.certificates.authority import (
     Authority,
     CertificatePort,
     new_authority,
-    signed_by_itself,
+    self_renewing_identity,
 )
 from etcdmesos.adapters.certificates.identity import check
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity, NoIdentity
@@ -115,7 +115,9 @@ def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_pat
     """Members would refuse the first one for hours, or for ever."""
     by, now = authority(tmp_path, "a"), time.time()
     clock = iter([now + 10 * HOUR, now])
-    tls_identity = signed_by_itself(by, "scheduler", members_name("f"), HOUR, lambda: next(clock))
+    tls_identity = self_renewing_identity(
+        by, "scheduler", members_name("f"), HOUR, lambda: next(clock)
+    )
     first = tls_identity()
     with pytest.raises(ssl.SSLError, match="not yet valid"):
         check(first, by.certificates)

@@ -20,8 +20,8 @@ from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.sandbox import own_data
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox.files import copy
-from etcdmesos.adapters.sandbox.lock import hold
-from etcdmesos.adapters.sandbox.own_data import DataOutOfSight, NoSuchData
+from etcdmesos.adapters.sandbox.lock import lock_sandbox
+from etcdmesos.adapters.sandbox.own_data import DataInaccessible, NoSuchData
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
@@ -177,7 +177,7 @@ def test_data_of_an_executor_that_lives_stays(
     own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
     command = Prepare(data_directory=DATA, host="127.0.0.1", ports=(), room_bytes=1, own_data=own)
     if version == "with a lock":
-        lives: IO[bytes] | subprocess.Popen[bytes] = hold(task.sandbox)
+        lives: IO[bytes] | subprocess.Popen[bytes] = lock_sandbox(task.sandbox)
     else:
         lives = subprocess.Popen(["sleep", "1000"], cwd=task.sandbox)
     with pytest.raises(CannotStart, match="an executor is still using"):
@@ -201,8 +201,10 @@ def test_another_members_data_is_none(tmp_path: Path, task_of: Tasks) -> None:
         OwnData(sandbox=str(tmp_path / "collected"), member_id=member_id),
     ):
         with pytest.raises(NoSuchData, match=f"{own.sandbox} has no data for {NAME}"):
-            own_data.find(own, tmp_path, NAME)
-    assert own_data.find(OwnData(sandbox=str(task.sandbox), member_id=""), tmp_path, NAME)
+            own_data.find_member_data(own, tmp_path, NAME)
+    assert own_data.find_member_data(
+        OwnData(sandbox=str(task.sandbox), member_id=""), tmp_path, NAME
+    )
 
 
 def test_what_a_seed_has_set_aside_is_the_members_own(task_of: Tasks, spec: MemberSpec) -> None:
@@ -219,14 +221,14 @@ def test_what_a_seed_has_set_aside_is_the_members_own(task_of: Tasks, spec: Memb
     seed.kill()
     (seed.sandbox / DATA).rename(first.sandbox / DATA)
     own = OwnData(sandbox=str(first.sandbox), member_id=member_id)
-    assert own_data.find(own, seed.sandbox, NAME) == aside
+    assert own_data.find_member_data(own, seed.sandbox, NAME) == aside
     # Without a member id: the seed's data if it is complete, or else what was set aside last.
     unknown = evolve(own, member_id="")
-    assert own_data.find(unknown, seed.sandbox, NAME) == first.sandbox / DATA
+    assert own_data.find_member_data(unknown, seed.sandbox, NAME) == first.sandbox / DATA
     for generation in (1, 10):
         shutil.copytree(aside, aside.with_name(f"{NAME}-{generation}"))
     shutil.rmtree(first.sandbox / DATA / "member/wal")
-    assert own_data.find(unknown, seed.sandbox, NAME) == aside.with_name(f"{NAME}-10")
+    assert own_data.find_member_data(unknown, seed.sandbox, NAME) == aside.with_name(f"{NAME}-10")
 
 
 def test_a_seed_that_came_to_nothing_makes_way_on_a_volume(
@@ -241,7 +243,7 @@ def test_a_seed_that_came_to_nothing_makes_way_on_a_volume(
         """Its member id, while it has the volume."""
         task = task_of(name, version, of)
         (task.sandbox / "volume").symlink_to(volume)
-        with own_data.move_in(task.sandbox, task.sandbox / "volume"):
+        with own_data.attach_volume(task.sandbox, task.sandbox / "volume"):
             yield task.run(own)
             task.kill()
 
@@ -289,30 +291,30 @@ def test_data_whose_log_is_damaged_is_not_called_gone(tmp_path: Path, task_of: T
     for file in (task.sandbox / DATA / "member/wal").glob("*.wal"):
         os.truncate(file, 0)
     own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
-    with pytest.raises(DataOutOfSight, match=f"{DATA} exists, but .* no hard state"):
-        own_data.find(own, tmp_path, NAME)
+    with pytest.raises(DataInaccessible, match=f"{DATA} exists, but .* no hard state"):
+        own_data.find_member_data(own, tmp_path, NAME)
     own = evolve(own, sandbox=str(tmp_path / "collected"))  # and on a volume
-    with pytest.raises(DataOutOfSight, match=f"{DATA} exists, but .* no hard state"):
-        own_data.find(own, task.sandbox, NAME)
+    with pytest.raises(DataInaccessible, match=f"{DATA} exists, but .* no hard state"):
+        own_data.find_member_data(own, task.sandbox, NAME)
 
 
 def test_a_container_with_an_image_sees_no_other_sandbox(tmp_path: Path) -> None:
     """What it cannot see may be there: the member's data is not called gone."""
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
-    with pytest.raises(DataOutOfSight, match="applies a default image"):
-        own_data.find(own, tmp_path, NAME)
+    with pytest.raises(DataInaccessible, match="applies a default image"):
+        own_data.find_member_data(own, tmp_path, NAME)
     (tmp_path / "slaves").mkdir()  # an agent may create a missing mount as an empty directory
-    with pytest.raises(DataOutOfSight, match="-container-image"):
-        own_data.find(own, tmp_path, NAME)
+    with pytest.raises(DataInaccessible, match="-container-image"):
+        own_data.find_member_data(own, tmp_path, NAME)
     with pytest.raises(NoSuchData):
-        own_data.find(own, Path(own.sandbox).with_name("ours"), NAME)
+        own_data.find_member_data(own, Path(own.sandbox).with_name("ours"), NAME)
 
 
 def test_an_empty_volume_has_no_data_in_an_image_either(tmp_path: Path) -> None:
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
     (tmp_path / "volume").mkdir()
-    with own_data.move_in(tmp_path, tmp_path / "volume"), pytest.raises(NoSuchData):
-        own_data.find(own, tmp_path, NAME)
+    with own_data.attach_volume(tmp_path, tmp_path / "volume"), pytest.raises(NoSuchData):
+        own_data.find_member_data(own, tmp_path, NAME)
 
 
 def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Path) -> None:
@@ -322,12 +324,12 @@ def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Pa
     first, second, ours = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
     own = OwnData(sandbox=str(before / runs.format("e-1")), member_id="")
     ours.mkdir(parents=True)
-    with pytest.raises(DataOutOfSight, match=f"not under .*, {now}: move"):
-        own_data.find(own, ours, NAME)
+    with pytest.raises(DataInaccessible, match=f"not under .*, {now}: move"):
+        own_data.find_member_data(own, ours, NAME)
     first.mkdir(parents=True)
     (first / MOVED_FILE).write_text(f"{before / runs.format('e-2')}\n")
     write_log(second / DATA, [state(1, 0)])
-    assert own_data.find(own, ours, NAME) == second / DATA
+    assert own_data.find_member_data(own, ours, NAME) == second / DATA
 
 
 def test_a_python_that_was_built_with_an_old_c_library_copies_data(

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.processes.reseed_programs import Cancelled
-from etcdmesos.adapters.sandbox.downloads import fetch_ahead, obtain
-from etcdmesos.adapters.sandbox.files import NotInSandbox
+from etcdmesos.adapters.sandbox.downloads import ensure_tool, prefetch_tool
+from etcdmesos.adapters.sandbox.files import SandboxError
 from etcdmesos.protocol.orders import Tool
 from tests.support.free_ports import free_port
 from tests.support.quiet_server import QuietServer
@@ -54,7 +54,7 @@ def tool(port: int, sha256: str = hashlib.sha256(CONTENT).hexdigest()) -> Tool:
 
 
 def in_sandbox(sandbox: Path, wanted: Tool) -> Path:
-    return obtain(wanted, sandbox, threading.Event())
+    return ensure_tool(wanted, sandbox, threading.Event())
 
 
 @contextmanager
@@ -66,8 +66,8 @@ def fetching(
 
     def fetch() -> None:
         try:
-            came.append(obtain(wanted, sandbox, cancelled or threading.Event()))
-        except (NotInSandbox, Cancelled) as error:
+            came.append(ensure_tool(wanted, sandbox, cancelled or threading.Event()))
+        except (SandboxError, Cancelled) as error:
             came.append(error)
 
     thread = threading.Thread(target=fetch)
@@ -82,8 +82,8 @@ def fetching(
 def test_what_was_fetched_ahead_needs_no_server(tmp_path: Path) -> None:
     port = free_port()
     with serving(port):
-        fetch_ahead(tool(port), tmp_path, threading.Event())
-    fetch_ahead(tool(port), tmp_path, threading.Event())
+        prefetch_tool(tool(port), tmp_path, threading.Event())
+    prefetch_tool(tool(port), tmp_path, threading.Event())
     assert in_sandbox(tmp_path, tool(port)) == tmp_path / "etcdutl"
 
 
@@ -120,6 +120,6 @@ def test_waiting_for_the_server_ends_when_it_is_cancelled(tmp_path: Path) -> Non
 
 def test_another_tool_than_ordered_is_refused_at_once(tmp_path: Path) -> None:
     port = free_port()
-    with serving(port), pytest.raises(NotInSandbox, match="has the wrong SHA-256"):
+    with serving(port), pytest.raises(SandboxError, match="has the wrong SHA-256"):
         in_sandbox(tmp_path, tool(port, "00"))
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]

@@ -20,7 +20,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.http import Deadline, ask
+from etcdmesos.adapters.etcd.http import Deadline, send_request
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.sandbox import data_copy
@@ -214,8 +214,8 @@ def test_a_snapshot_has_what_etcd_has_not_yet_written_to_its_file(
             wait_until_idle(url)
             work.submit(SaveSnapshot(generation=2, client_url=url, path="s", data_directory=data))
             saved, found = posted.next(ev.SnapshotSaved).snapshot, SnapshotHash()
-            found.take((tmp_path / "s").read_bytes())
-            assert (found.sound, found.size, found.sha256) == (True, saved.size, saved.sha256)
+            found.update((tmp_path / "s").read_bytes())
+            assert (found.is_intact, found.size, found.sha256) == (True, saved.size, saved.sha256)
             with Database(tmp_path / "s") as database:
                 assert len(list(database.reader.entries(LEASES))) == leases
 
@@ -343,7 +343,9 @@ def test_every_seed_refuses_the_tokens_of_earlier_clusters(
             until(member.leader, "the seed serves")
             headers = {"Authorization": token}
             body = b'{"key": "eA=="}'
-            response = ask(url, "/v3/kv/put", Deadline.of(PATIENCE), body=body, headers=headers)
+            response = send_request(
+                url, "/v3/kv/put", Deadline.from_now(PATIENCE), body=body, headers=headers
+            )
             assert b"invalid auth token" in response.body
         assert etcdctl(version, url, "get", "last", user="root:secret") == "last\n4\n"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdmesos.adapters.stores.file import FileStore
-from etcdmesos.adapters.stores.memory import MemoryPlace, MemoryStore
+from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.record import Record
@@ -33,7 +33,7 @@ class Place(Protocol):
 
 class InMemory:
     def __init__(self, _folder: Path, _sessions: Sessions) -> None:
-        self._place = MemoryPlace()
+        self._place = MemoryBackend()
 
     def session(self) -> ErasableStore[Record]:
         return MemoryStore(self._place)

@@ -35,7 +35,7 @@ class InSimulation:
 
     def session(self) -> ErasableStore[Record]:
         number = next(self._writers)
-        self._service.network.add_party(f"writer-{number}")
+        self._service.network.add_endpoint(f"writer-{number}")
         clock = ProcessClock(self._clock)
         client = Client(self._service, self._channels, clock, f"writer-{number}", number, 10.0)
         client.start()
@@ -50,7 +50,7 @@ class InSimulation:
             if znode is None
             else SetData(self._path, encoded, znode.stat.version)
         )
-        tree.answer(Transaction((write,)), session=0)
+        tree.execute(Transaction((write,)), session=0)
 
 
 class _InVirtualTime:

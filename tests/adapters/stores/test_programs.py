@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.stores.kept_programs import KEPT, keep
+from etcdmesos.adapters.stores.kept_programs import SETS_TO_KEEP, archive_programs
 from etcdmesos.errors import Unavailable
 
 
@@ -19,7 +19,7 @@ def program(folder: Path, text: str) -> dict[str, Path]:
 
 
 def kept(folder: Path, files: dict[str, Path]) -> list[str]:
-    return [(one / "etcd").read_text() for one in keep(folder, files)]
+    return [(one / "etcd").read_text() for one in archive_programs(folder, files)]
 
 
 def test_the_last_sets_are_kept(tmp_path: Path) -> None:
@@ -34,15 +34,15 @@ def test_the_last_sets_are_kept(tmp_path: Path) -> None:
     for text in "3456":
         found = kept(folder, program(tmp_path, text))
     assert found == ["5", "4"]
-    assert len(list(folder.iterdir())) == KEPT
+    assert len(list(folder.iterdir())) == SETS_TO_KEEP
 
 
 def test_a_program_stays_executable(tmp_path: Path) -> None:
     """And what becomes of the original does not matter."""
     first = program(tmp_path, "1")
-    keep(tmp_path / "programs", first)
+    archive_programs(tmp_path / "programs", first)
     first["etcd"].unlink()
-    [old] = keep(tmp_path / "programs", program(tmp_path, "2"))
+    [old] = archive_programs(tmp_path / "programs", program(tmp_path, "2"))
     assert os.access(old / "etcd", os.X_OK)
 
 
@@ -50,4 +50,4 @@ def test_a_folder_that_cannot_be_used(tmp_path: Path) -> None:
     """It is named, with the reason."""
     files = program(tmp_path, "1")
     with pytest.raises(Unavailable, match="etcd-of-mine"):
-        keep(files["etcd"], files)
+        archive_programs(files["etcd"], files)

@@ -140,7 +140,7 @@ def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler, before_com
     began = time.monotonic()
     with pytest.raises(SaveUnknown, match="may or may not have been written"):
         one.store.save(NEXT)
-    assert time.monotonic() - began < one.session.answer_seconds + 20.0
+    assert time.monotonic() - began < one.session.request_timeout + 20.0
     one.line.thaw()
     assert one.store.load() == NEXT
     one.store.save(LAST)
@@ -169,7 +169,7 @@ def test_a_write_cut_off_is_unknown_at_once(
     patient.line.cut()
     began = time.monotonic()
     saving.join()
-    assert time.monotonic() - began < patient.session.answer_seconds
+    assert time.monotonic() - began < patient.session.request_timeout
     assert isinstance(raised[0], SaveUnknown)
     patient.line.thaw()
     patient.line.mend()
@@ -209,7 +209,7 @@ def test_without_a_connection_nothing_is_written(one: Scheduler) -> None:
     began = time.monotonic()
     with pytest.raises(StoreUnavailable, match=r"cannot write .*record: no connection"):
         one.store.save(NEXT)
-    assert time.monotonic() - began < one.session.answer_seconds
+    assert time.monotonic() - began < one.session.request_timeout
     with pytest.raises(StoreUnavailable, match=r"cannot read .*record: no connection"):
         one.store.load()
     one.line.mend()

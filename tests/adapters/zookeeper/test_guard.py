@@ -55,7 +55,7 @@ def test_a_record_of_before_is_closed_to_others(place, user) -> None:
     guard = RecordGuard(user, folder, said.put)
     store.save(RECORD)  # a standby leaves the holder alone
     ZooKeeperHistory(anybody, url.path, "etcd-test").write("1", b"{}")
-    guard.pass_on(LeadershipGained())
+    guard.forward_election_event(LeadershipGained())
     assert isinstance(said.get(timeout=WITHIN), LeadershipGained)
     own = ZooKeeperStore(user, url.path, "etcd-test")
     acls = partial(KazooClient.get_acls_async, path=f"{folder}/record")  # the last one
@@ -89,13 +89,13 @@ def test_what_may_not_be_closed_is_told(place, user) -> None:
     anybody.ask(partial(KazooClient.set_acls_async, path=record, acls=without_admin))
     said: queue.Queue = queue.Queue()
     guard = RecordGuard(user, folder, said.put)
-    guard.pass_on(LeadershipGained())
+    guard.forward_election_event(LeadershipGained())
     said.get(timeout=WITHIN)
     told = said.get(timeout=WITHIN)
     assert isinstance(told, RecordExposed)
     assert told.reason == f"{record} is world-writable, and this user cannot change its ACL"
     user.ask(partial(KazooClient.delete_async, path=record))
-    guard.pass_on(LeadershipGained())
+    guard.forward_election_event(LeadershipGained())
     said.get(timeout=WITHIN)
     assert said.get(timeout=WITHIN) == RecordExposed(reason="")
     guard.close()

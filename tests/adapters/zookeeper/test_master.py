@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster, address_in
+from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster, parse_master_info
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import BadUsage
 from tests.support import real_zookeeper
@@ -140,15 +140,18 @@ def test_a_detector_without_zookeeper_says_so() -> None:
 def test_what_is_no_address(data: bytes) -> None:
     """Whatever a znode holds, it is no crash."""
     with pytest.raises((BadUsage, KeyError, TypeError, ValueError)):
-        address_in(data)
+        parse_master_info(data)
 
 
 def test_a_name_will_do() -> None:
     """Without an IP address the host name is taken."""
-    assert address_in(b'{"address": {"hostname": "h", "port": 5050}}') == "h:5050"
+    assert parse_master_info(b'{"address": {"hostname": "h", "port": 5050}}') == "h:5050"
 
 
 def test_masters_with_https_are_asked_by_name() -> None:
     """Certificates are for names."""
     said = b'{"address": {"hostname": "h", "ip": "10.0.0.1", "port": 5050}}'
-    assert (address_in(said), address_in(said, secure=True)) == ("10.0.0.1:5050", "https://h:5050")
+    assert (parse_master_info(said), parse_master_info(said, secure=True)) == (
+        "10.0.0.1:5050",
+        "https://h:5050",
+    )

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.http.client import Limits, connected
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
@@ -166,7 +166,7 @@ def test_a_zookeeper_with_tls(tmp_path) -> None:
         try:
             until(lambda: session.connected)
             asked = [session._client.exists_async("/") for _ in range(500)]
-            assert all(one.get(timeout=session.answer_seconds) for one in asked)
+            assert all(one.get(timeout=session.request_timeout) for one in asked)
             assert not nobody.connected
         finally:
             session.close()
@@ -180,7 +180,7 @@ def test_what_came_with_another_answer_over_tls_is_seen(tmp_path) -> None:
         with tls_front(address, tmp_path) as front:
             files = (front.ca_file, front.cert_file, front.key_file)
             with connected(
-                f"https://{front.address}", limits=LIMITS, tls_identity=of_files(*files)
+                f"https://{front.address}", limits=LIMITS, tls_identity=identity_from_files(*files)
             ) as ours:
                 server, _ = listener.accept()
                 with server:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdmesos.adapters.zookeeper.client import REMEMBERED, Unrepeated
+from etcdmesos.adapters.zookeeper.client import MAX_TRACKED_MESSAGES, RepeatFilter
 
 DROPPED = "Connection dropped: %s"
 
@@ -15,7 +15,7 @@ DROPPED = "Connection dropped: %s"
 @pytest.fixture
 def logger() -> Iterator[logging.Logger]:
     logger = logging.getLogger("tests.unrepeated")
-    told = Unrepeated(anew="established")
+    told = RepeatFilter(reset_on="established")
     logger.addFilter(told)
     yield logger
     logger.removeFilter(told)
@@ -48,7 +48,7 @@ def test_what_is_remembered_is_bounded(
 ) -> None:
     """Texts that are new each time are all told, and do not pile up."""
     with caplog.at_level(logging.INFO):
-        for number in range(3 * REMEMBERED):
+        for number in range(3 * MAX_TRACKED_MESSAGES):
             logger.info("session %d", number)
         logger.info("session %d", 0)
-    assert len(caplog.records) == 3 * REMEMBERED + 1
+    assert len(caplog.records) == 3 * MAX_TRACKED_MESSAGES + 1

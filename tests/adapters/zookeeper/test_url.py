@@ -8,7 +8,7 @@ import sys
 import pytest
 from kazoo import exceptions
 
-from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl, words
+from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl, describe_zk_error
 from etcdmesos.errors import BadUsage
 
 
@@ -81,4 +81,4 @@ def test_an_older_kazoo_will_do() -> None:
     older = "import kazoo.exceptions as known; del known.SessionClosedRequireSaslError"
     program = f"{older}; from etcdmesos import discovery"
     assert subprocess.run([sys.executable, "-c", program]).returncode == 0
-    assert "access control" in words(exceptions.SessionClosedRequireSaslError())
+    assert "access control" in describe_zk_error(exceptions.SessionClosedRequireSaslError())

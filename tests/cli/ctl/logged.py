@@ -154,7 +154,7 @@ class Stored:
             how = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
             manifest = encrypted(manifest, how)
         (self.folder / f"{name}.db").write_bytes(content)
-        self._repository.count(manifest, seconds=PATIENCE)
+        self._repository.verify_and_commit(manifest, seconds=PATIENCE)
         for after, last in segments:
             since, end = history.time_of(after + 0.5), history.time_of(last + 0.5)
             self.add_segment(

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.status import ADDRESSES
+from etcdmesos.cli.ctl.status import MEMBER_COLUMNS
 from etcdmesos.cli.table import table
 from etcdmesos.client import connection as admin_connection
 from etcdmesos.client.connection import Connection, Message, addresses
@@ -164,7 +164,7 @@ def test_who_follows_events_hears_the_next_scheduler_too() -> None:
 def test_members_are_a_table(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
     """With nobody in it there are its heads."""
     ctl.run([f"-admin={leader.address}", "members"], {})
-    assert capsys.readouterr().out.split() == list(ADDRESSES)
+    assert capsys.readouterr().out.split() == list(MEMBER_COLUMNS)
 
 
 def test_a_table_is_aligned() -> None:

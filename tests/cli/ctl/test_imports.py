@@ -49,4 +49,4 @@ def test_everyday_commands_import_only_the_admin_client(command):
 def test_the_module_of_each_command_has_what_the_table_names(command):
     assert callable(command.function())
     assert all(flag.name for flag in command.own_flags())
-    assert all(command.first_words())
+    assert all(command.first_argument_choices())

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cli import ctl
 from etcdmesos.client.connection import Connection
@@ -113,6 +113,10 @@ def test_another_sites_address_is_read_at_the_restore_endpoint():
 
 def serves(url, files):
     try:
-        return Gateway(url, PATIENCE, tls_identity=of_files(*files.values())).status().leader
+        return (
+            Gateway(url, PATIENCE, tls_identity=identity_from_files(*files.values()))
+            .status()
+            .leader
+        )
     except GatewayError:
         return ""

@@ -34,7 +34,7 @@ def agents_of(real: ApacheMesos) -> list[dict[str, Any]]:
 
 
 def processes_in(folder: Path) -> set[int]:
-    return process_tree.members(set(), (f"{folder}{os.sep}",))
+    return process_tree.container_pids(set(), (f"{folder}{os.sep}",))
 
 
 def test_a_task_outlives_its_agents_process_and_ends(tmp_path):

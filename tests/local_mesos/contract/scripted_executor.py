@@ -1,4 +1,4 @@
-"""What tests/local_mesos/embedded/tiny_executor.py is on real agents: an executor that does what tasks say.
+"""The simulated counterpart of embedded/tiny_executor.py: it runs the script in each task.
 
 A task's data is JSON, {"steps": [...]}: task states, "message:TEXT", "exit:N", "signal:N".
 TINY_MODE `silent` never subscribes, `stubborn` ignores KILL and SHUTDOWN, `once` does not subscribe

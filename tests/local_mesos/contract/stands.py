@@ -37,7 +37,7 @@ from etcdmesos.simulation.engine.clock import Clock
 from etcdmesos.simulation.engine.hosts import Hosts
 from etcdmesos.simulation.engine.network import Network
 from etcdmesos.simulation.simulated.mesos.options import (
-    EVERYBODY,
+    UNRESERVED_ROLE,
     AgentSpec,
     FrameworkInfo,
     MesosOptions,
@@ -277,7 +277,7 @@ class SimulatedStand(Stand):
         hosts = Hosts(self.clock, self.network, random)
         for number in range(1, agents + 1):
             hosts.add(f"10.0.0.{number}")
-        self.network.add_party("scheduler")
+        self.network.add_endpoint("scheduler")
         specs = (AgentSpec(cpus=4.0, memory=4096.0, disk=8192.0),) * agents
         options = MesosOptions(agents=specs, fetch_seconds=(0.01, 0.05), **quick(impatient))
         self.mesos = SimulatedMesos(
@@ -288,7 +288,7 @@ class SimulatedStand(Stand):
 
     def port(self, post: Post[Event], failover_timeout: float, role: str = "") -> Port:
         info = FrameworkInfo(
-            name=FRAMEWORK, failover_timeout=failover_timeout, role=role or EVERYBODY
+            name=FRAMEWORK, failover_timeout=failover_timeout, role=role or UNRESERVED_ROLE
         )
         port: Any = self.mesos.scheduler_port("scheduler", post, info)
         return port  # type: ignore[no-any-return]
@@ -443,7 +443,7 @@ class EmbeddedStand(ProcessStand):
         control(self.mesos, "agent/restart", agent=f"agent{agent}")
 
     def runs(self, agent: int) -> bool:
-        return self.mesos.places[f"agent{agent}"].agent is not None
+        return self.mesos.machines[f"agent{agent}"].agent is not None
 
     def fail_over(self) -> None:
         control(self.mesos, "master/failover", down=0.1, recovery=0.1, agents_after=0.1)

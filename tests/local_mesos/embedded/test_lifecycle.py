@@ -182,8 +182,8 @@ def test_nothing_outlives_the_embedded_process(
     host = subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True)
     assert host.stdout is not None
     pid = int(host.stdout.readline())
-    until(lambda: len(process_tree.members({pid})) == 3, "the children")
-    processes = process_tree.members({pid})
+    until(lambda: len(process_tree.container_pids({pid})) == 3, "the children")
+    processes = process_tree.container_pids({pid})
     host.send_signal(signal_number)
     host.wait()
     host.stdout.close()

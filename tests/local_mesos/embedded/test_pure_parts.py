@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.local_mesos.model import offers, resources, tasks, validation
-from etcdmesos.local_mesos.model.messages import StatusUpdate, Updates
+from etcdmesos.local_mesos.model.messages import StatusUpdate, StatusUpdateManager
 from etcdmesos.local_mesos.model.process import Daemon
 from etcdmesos.local_mesos.model.resources import Resources, duration
 from etcdmesos.mesos import json_text
@@ -98,7 +98,7 @@ def test_an_update_stream_sends_one_at_a_time() -> None:
     def send(said: StatusUpdate) -> None:
         sent.append((clock.now, said.status["uuid"], said.latest_state))
 
-    updates = Updates(Daemon(clock), send, {}, 10.0, 600.0)
+    updates = StatusUpdateManager(Daemon(clock), send, {}, 10.0, 600.0)
     updates.resume()
     updates.add("f", status("a"))
     updates.add("f", status("b", "TASK_FINISHED"))

@@ -44,11 +44,11 @@ def manifest(hour: int = 12, **changes: Any) -> Manifest:
     return evolve(made, **changes)
 
 
-def counts(*, sound: bool = True, revision: int = 1, **changes: Any) -> f.BackupCounts:
-    return f.BackupCounts(manifest=manifest(**changes), sound=sound, revision=revision)
+def counts(*, sound: bool = True, revision: int = 1, **changes: Any) -> f.BackupCompleted:
+    return f.BackupCompleted(manifest=manifest(**changes), sound=sound, revision=revision)
 
 
-def order(hour: int = 12, number: int = 1, kept: Kept | None = None) -> f.Released:
+def order(hour: int = 12, number: int = 1, kept: Kept | None = None) -> f.CommandSent:
     what: dict[str, Any] = {
         "task_id": f"etcd-{number}-1",
         "epoch": 1,

@@ -14,7 +14,7 @@ SEGMENT = f.SegmentArrived(
     backup="b1", backup_cluster="c1", cluster="c1", written={2: "k"}, committed={2: "k"}
 )
 WROTE = (wrote("k", "c1", 2, at=10.0), wrote("l", "c1", 3, at=20.0))
-FIRST = f.MomentBuilt(
+FIRST = f.SnapshotBuilt(
     backup="b1", cluster="c1", revision=2, keys=frozenset("k"), committed=frozenset("k")
 )
 AT_REST = f.LogAtRest(served=frozenset("kl"), restorable=frozenset("k"), now=100.0)
@@ -24,7 +24,7 @@ def empty(*times: float, calm_since: float = 0.0) -> tuple[f.SegmentArrived, ...
     return tuple(evolve(SEGMENT, written={}, now=at, calm_since=calm_since) for at in times)
 
 
-def backups(*times: float) -> tuple[f.BackupCounts, ...]:
+def backups(*times: float) -> tuple[f.BackupCompleted, ...]:
     return tuple(evolve(backed_up.counts(), now=at) for at in times)
 
 

@@ -20,8 +20,8 @@ ENDING = evolve(
 )
 
 
-def obeyed(command: Command, framework_id: str = "fw") -> f.Obeyed:
-    return f.Obeyed(framework_id=framework_id, command=command)
+def obeyed(command: Command, framework_id: str = "fw") -> f.MasterCallExecuted:
+    return f.MasterCallExecuted(framework_id=framework_id, command=command)
 
 
 CASES = {

@@ -22,7 +22,7 @@ from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.judging import Judge
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.oracles import Books, registered
+from etcdmesos.simulation.oracles import Ledger, registered
 from etcdmesos.statemachine.step import Command, CommandDone, Event, Step
 
 OPTIONS = Options(constraints="hostname:UNLIKE:forbidden", backup_interval=60.0)
@@ -36,7 +36,7 @@ NOWHERE = MasterState(
 def verdict(oracle: str, *facts: f.Fact, settings: Settings = SETTINGS) -> str:
     """What this oracle alone says of a trace: "" when it accepts it."""
     (chosen,) = [one for one in registered() if one.name == oracle]
-    judge = Judge(Books(settings), [chosen])
+    judge = Judge(Ledger(settings), [chosen])
     try:
         for fact in facts:
             judge.see(fact)
@@ -122,8 +122,8 @@ def stepped(
     )
 
 
-def released(command: Command, process: int = 1) -> f.Released:
-    return f.Released(process=process, command=command, now=10.0)
+def released(command: Command, process: int = 1) -> f.CommandSent:
+    return f.CommandSent(process=process, command=command, now=10.0)
 
 
 def listed(*members: Member, process: int = 1) -> f.Stepped:
@@ -283,8 +283,10 @@ def etcd_started(number: int = 1, **changes: Any) -> f.EtcdStarted:
     return evolve(made, **changes)
 
 
-def order_heard(epoch: int, *, recorded: bool) -> f.OrderHeard:
-    return f.OrderHeard(executor="etcd-1-1", epoch=epoch, epoch_seen=2, recorded=recorded)
+def order_heard(epoch: int, *, recorded: bool) -> f.ExecutorCommandReceived:
+    return f.ExecutorCommandReceived(
+        executor="etcd-1-1", epoch=epoch, epoch_seen=2, recorded=recorded
+    )
 
 
 def settled(held: Record = SERVED, phase: str = "healthy", **changes: Any) -> f.Settled:

@@ -17,14 +17,14 @@ def volume(number: int) -> Resource:
     return as_volume(disk, claim, "")
 
 
-def launched_on(number: int) -> f.Obeyed:
+def launched_on(number: int) -> f.MasterCallExecuted:
     """etcd-1 is launched on the volume of a member."""
     launch = make.launch(make.THREE, 1)
     tasks = tuple(evolve(task, resources=(volume(number),)) for task in launch.tasks)
     return obeyed(evolve(launch, tasks=tasks))
 
 
-GONE = f.Uninstalled(on_record=False, alive=frozenset(), reserved=())
+GONE = f.Uninstalled(record_exists=False, alive=frozenset(), reserved=())
 CASES = {
     "one_task_per_volume": (
         (

@@ -50,7 +50,7 @@ def having(reseed: Reseed) -> f.Stored:
     return make.stored(evolve(SERVED, reseed=reseed))
 
 
-def ordered(order: orders.Order) -> f.Released:
+def ordered(order: orders.Order) -> f.CommandSent:
     data = orders.encode(order)
     return make.released(c.SendMessage(executor_id="x", agent_id="a", data=data))
 

@@ -97,7 +97,7 @@ def started(**changes: Any) -> f.EtcdStarted:
     return make.etcd_started(4, **made)
 
 
-def launched(held: Record) -> f.Released:
+def launched(held: Record) -> f.CommandSent:
     return make.released(make.launch(held))
 
 
@@ -368,7 +368,7 @@ REFUSED = (
     ("it_ends_well", (ended(AUTOMATIC),), "still lost, although an automatic restore is due"),
 )
 """More that is refused: oracle, trace, what it says."""
-SURVIVOR = f.BackupCounts(
+SURVIVOR = f.BackupCompleted(
     manifest=backed_up.manifest(13, survivor=True, revision=0), sound=True, revision=0
 )
 ACCEPTED = (

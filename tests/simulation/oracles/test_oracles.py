@@ -402,7 +402,10 @@ CASES |= {
     for name, (keeps, breaks, says) in _MORE.items()
 }
 CAN_WRITE = f.HeadlineRead(
-    said=Availability(state=State.AT_RISK, commits=True), writable=True, lasted=17.0, can_probe=True
+    headline=Availability(state=State.AT_RISK, commits=True),
+    writable=True,
+    lasted=17.0,
+    can_probe=True,
 )
 CASES["the_headline_is_true"] = Case(
     keeps=(CAN_WRITE, evolve(CAN_WRITE, writable=False, lasted=16.0)),
@@ -577,5 +580,5 @@ def test_the_headline_may_be_unknown_only_if_a_fault_has_made_the_record_outdate
     replaced: bool, outdated: bool
 ) -> None:
     fault = [f.RecordReplaced(record=make.SERVED)] if replaced else []
-    unknown = evolve(CAN_WRITE, said=Availability(), record_outdated=outdated)
+    unknown = evolve(CAN_WRITE, headline=Availability(), record_outdated=outdated)
     assert (not make.verdict("the_headline_is_true", *fault, unknown)) is (replaced and outdated)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.simulation.faults.addresses import AddressesChanged
-from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.worst_moments import healthy, reach
@@ -20,14 +20,14 @@ def written_to(size: int, cores: Cores | None = None, **options: Any) -> World:
 
 def readdress(world: World, count: int, *, new_ids: bool = False) -> None:
     """Reboot the last `count` machines of `hosts` with new addresses."""
-    unchanged = len(hosts(world)) - count
+    unchanged = len(hosts_with_executors(world)) - count
     world.inject(AddressesChanged(pick=2 * unchanged + new_ids, seconds=5.0))
 
 
 def the_newest_copies_are_readdressed(cores: Cores | None = None) -> World:
     """The only member that keeps its address has missed some writes."""
     world = written_to(3, cores, reseed_timeout=40.0)
-    behind, *others = hosts(world)
+    behind, *others = hosts_with_executors(world)
     world.network.partition((behind,), tuple(others))
     written = world.workload.acknowledged
     reach(world, lambda: world.workload.acknowledged >= written + 3)

@@ -75,7 +75,7 @@ def a_value_changes_before_a_backup(cores: Cores | None = None) -> World:
     world = compared(cores, compare_interval=300.0, backup_interval=1800.0)
     world.run(60.0)
     assert world.storage is not None
-    damage(etcd_of(world, world.storage.sound_ones()[-1].member))
+    damage(etcd_of(world, world.storage.intact_backups()[-1].member))
     world.operator.back_up()
     world.run(60.0)
     return world

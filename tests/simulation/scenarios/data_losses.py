@@ -8,9 +8,13 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.faults.base import at_order
+from etcdmesos.simulation.faults.base import on_executor_command
 from etcdmesos.simulation.faults.masters import MasterAway
-from etcdmesos.simulation.faults.outages import MINUTES, ORDER_ARRIVES, SurvivorOlderThanBackup
+from etcdmesos.simulation.faults.outages import (
+    COMMAND_DELIVERY_SECONDS,
+    OUTAGE_SECONDS,
+    SurvivorOlderThanBackup,
+)
 from etcdmesos.simulation.faults.records import FlagForgotten, RecordLost, RecordRolledBack
 from etcdmesos.simulation.faults.targets import BareMountPoint
 from etcdmesos.simulation.options import Cores, Options
@@ -48,12 +52,14 @@ def an_old_record_returns(cores: Cores | None = None) -> World:
 def the_master_is_away_while_a_seed_serves(cores: Cores | None = None) -> World:
     """Clients write to the seed at the survivor's address."""
     world = _written_to(cores, agents=4, static_clients=True)
-    outage = MasterAway(pick=0, seconds=MINUTES)
-    at_order(
-        world, orders.Seed, lambda _: world.clock.call_after(ORDER_ARRIVES, world.inject, outage)
+    outage = MasterAway(pick=0, seconds=OUTAGE_SECONDS)
+    on_executor_command(
+        world,
+        orders.Seed,
+        lambda _: world.clock.call_after(COMMAND_DELIVERY_SECONDS, world.inject, outage),
     )
     lose_data(world, 2)
-    world.run(MINUTES + 100.0)
+    world.run(OUTAGE_SECONDS + 100.0)
     return world
 
 
@@ -115,7 +121,7 @@ def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
         other.container.host.disk.delete(other.etcd.options.data_directory)
         other.kill()
     world.network.heal_all()
-    world.run(MINUTES + 60.0)
+    world.run(OUTAGE_SECONDS + 60.0)
     assert durable(world).reseeds[-1].backup
     return world
 
@@ -123,7 +129,7 @@ def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
 def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options: Any) -> World:
     """The others are unreachable for longer than the reseed waits."""
     world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options)
-    world.operator.look_after()
+    world.operator.intervene_when_asked()
     world.inject(SurvivorOlderThanBackup(pick=0, seconds=0.0))
     world.run(200.0)
     return world

@@ -22,7 +22,7 @@ def _left_behind(cores: Cores | None, *, partition: bool, **options: Any) -> Wor
     world.run(2.0)
     world.mesos.power_off(behind)
     world.run(20.0)
-    others = [party for party in world.network.parties if party not in ahead]
+    others = [party for party in world.network.endpoints if party not in ahead]
     cuts = [(host, other) for host in ahead for other in others] if partition else []
     for pair in cuts:
         world.network.cut(*pair)

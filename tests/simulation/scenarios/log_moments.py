@@ -10,7 +10,7 @@ from typing import Any
 from etcdmesos.backups.moment import Moment
 from etcdmesos.simulation.faults.change_log import HistoryCompacted, OperatorCloses
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.simulated.backups.storage import PARTY, UNIX_START
+from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT, UNIX_START
 from etcdmesos.simulation.sweep.operations import LOGGED, lose_all_but_one_that_lags, lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.worst_moments import healthy, phase, reach
@@ -89,7 +89,7 @@ def the_target_is_away_at_a_reopening(cores: Cores | None = None) -> World:
     world.inject(OperatorCloses(pick=0, seconds=30.0))
     reach(world, lambda: phase(world) == "closed")
     world.run(20.0)
-    world.network.cut(world.scheduler.host.name, PARTY)
+    world.network.cut(world.scheduler.host.name, BACKUP_ENDPOINT)
     world.run(60.0)
     return world
 

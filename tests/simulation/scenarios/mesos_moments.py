@@ -53,7 +53,7 @@ def a_machine_vanishes(cores: Cores | None = None) -> World:
 def users_meet_certificates(cores: Cores | None = None) -> World:
     """etcd's users are switched on where members have certificates, and stay on."""
     world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
-    world.operator.switch_users(True)
+    world.operator.set_auth_enabled(True)
     world.run(10.0)
     return world
 
@@ -61,7 +61,7 @@ def users_meet_certificates(cores: Cores | None = None) -> World:
 def a_member_with_a_certificate_is_lost(cores: Cores | None = None) -> World:
     """While etcd's users are on: whoever takes its place needs a certificate, too."""
     world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
-    world.operator.switch_users(True)
+    world.operator.set_auth_enabled(True)
     world.run(10.0)
     by_name(world)["etcd-1"].kill()
     world.run(100.0)

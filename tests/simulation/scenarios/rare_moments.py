@@ -13,7 +13,7 @@ from typing import Any
 from etcdmesos.cluster.state.commands import AddLearner, Kill, Launch
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import DataMoved
-from etcdmesos.simulation.faults.base import at_order, hit
+from etcdmesos.simulation.faults.base import cause_failure, on_executor_command
 from etcdmesos.simulation.faults.members import JoinerLosesItsAgent, VoterDiesAtChange
 from etcdmesos.simulation.faults.recoveries import BackupRots, EverybodyKilled
 from etcdmesos.simulation.faults.schedulers import TakeoverContested
@@ -109,7 +109,7 @@ def what_was_given_up_comes_back(cores: Cores | None = None) -> World:
 
     def cut_off() -> None:
         for agent in _with_members(world)[:2]:
-            pairs.extend((agent, other) for other in world.network.parties if other != agent)
+            pairs.extend((agent, other) for other in world.network.endpoints if other != agent)
         _cut(world, pairs)
 
     def hang() -> None:
@@ -163,9 +163,9 @@ def a_seed_finds_no_room(cores: Cores | None = None) -> World:
     world = _of_three(cores)
 
     def fill(order: orders.Order) -> None:
-        world.when(DataMoved, 1, lambda: hit(world, "disk", order.task_id, 20.0))
+        world.when(DataMoved, 1, lambda: cause_failure(world, "disk", order.task_id, 20.0))
 
-    at_order(world, orders.Seed, fill)
+    on_executor_command(world, orders.Seed, fill)
     _kill(world, "etcd-1", "etcd-2")
     world.run(200.0)
     return world
@@ -176,7 +176,7 @@ def the_majority_is_back_in_time(cores: Cores | None = None) -> World:
     world = _of_three(cores)
     members = by_name(world)
     away = [members[name].container.host.name for name in ("etcd-1", "etcd-2")]
-    pairs = [(one, other) for one in away for other in world.network.parties if other != one]
+    pairs = [(one, other) for one in away for other in world.network.endpoints if other != one]
 
     def be_back() -> None:
         survivor = members["etcd-3"].core
@@ -185,7 +185,7 @@ def the_majority_is_back_in_time(cores: Cores | None = None) -> World:
         world.clock.call_after(A_MOMENT, survivor.resume)
 
     _cut(world, pairs)
-    at_order(world, orders.TakeSnapshot, lambda _: world.clock.call_after(0.0, be_back))
+    on_executor_command(world, orders.TakeSnapshot, lambda _: world.clock.call_after(0.0, be_back))
     # Mesos has to give the agents up first.
     world.run(2 * world.options.reseed_timeout)
     return world
@@ -215,10 +215,10 @@ def a_takeover_is_contested(cores: Cores | None = None) -> World:
 def the_record_is_out_of_reach(cores: Cores | None = None) -> World:
     """When a scheduler takes over, no ZooKeeper server answers for a while."""
     world = _of_three(cores, probe_interval=A_MOMENT)
-    world.zookeeper.go_away()
+    world.zookeeper.stop_servers()
     world.scheduler.kill()
     world.run(60.0)
-    world.zookeeper.come_back()
+    world.zookeeper.start_servers()
     return world
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.faults.returning_data import boot_without_disk, mount
 from etcdmesos.simulation.options import Cores
@@ -90,7 +90,7 @@ def the_declared_dead_return_after_a_restore(cores: Cores | None = None) -> Worl
 def a_majority_is_not_found(**options: Any) -> tuple[World, list[str]]:
     """Return a world in which two of three agents have no disk, and those agents."""
     world = written_to(**options)
-    late = hosts(world)[1:]
+    late = hosts_with_executors(world)[1:]
     for host in late:
         boot_without_disk(world, host)
     reach(world, lambda: sum(member.data_gone for member in durable(world).members) == 2)

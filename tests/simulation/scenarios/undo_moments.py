@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.faults.base import at_order
+from etcdmesos.simulation.faults.base import on_executor_command
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.worst_moments import durable, healthy, phase, reach
@@ -23,7 +23,7 @@ def busy_cluster(cores: Cores | None = None, **options: Any) -> World:
 def roll_back(world: World, **request: Any) -> None:
     """Restore over the running cluster, and wait until that has succeeded or was abandoned."""
     holds: list[orders.Order] = []
-    at_order(world, orders.Hold, holds.append)
+    on_executor_command(world, orders.Hold, holds.append)
     world.operator.restore(over_living=True, **request)
     reach(world, lambda: bool(holds) and durable(world).reseed is None)
 

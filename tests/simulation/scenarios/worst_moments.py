@@ -15,7 +15,7 @@ from attrs import evolve
 from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.commands import RemoveMember
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.simulation.faults.operations import LESS, NothingTold, UsersSwitched
+from etcdmesos.simulation.faults.operations import REDUCED_CPUS, NothingTold, UsersSwitched
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.simulation.world import World
@@ -47,8 +47,8 @@ def phase(world: World) -> str:
 
 
 def durable(world: World) -> Record:
-    assert world.books.durable is not None
-    return world.books.durable
+    assert world.ledger.saved_record is not None
+    return world.ledger.saved_record
 
 
 def by_name(world: World) -> dict[str, ExecutorHost]:
@@ -137,15 +137,15 @@ def a_rollout_was_undone(cores: Cores | None = None) -> World:
 
 def begin_a_rollout(world: World) -> None:
     """To fewer cpus."""
-    world.settings = evolve(world.settings, cpus=LESS)
+    world.settings = evolve(world.settings, cpus=REDUCED_CPUS)
     world.scheduler.kill()
-    world.operator.roll_on()
+    world.operator.keep_rolling_out()
 
 
 def undo_a_rollout(world: World) -> None:
     """Begin one, and go back once a member was changed."""
     begin_a_rollout(world)
-    reach(world, lambda: LESS in cpus(world) and phase(world) == "healthy")
+    reach(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
     world.operator.undo_rollout()
 
 
@@ -180,7 +180,7 @@ def _cut_in_two(world: World, hosts: dict[str, str]) -> World:
     world.run(1.0)
     away = (hosts["etcd-3"], hosts["etcd-4"])
     for one in away:
-        for other in world.network.parties:
+        for other in world.network.endpoints:
             if other not in away:
                 world.network.cut(one, other)
     assert durable(world).change is not None

@@ -78,7 +78,7 @@ class Failover:
             self.insist(self.servers[primary].fence, term)
             with self.lock:
                 if not self.closed.is_set():
-                    self.fenced()
+                    self.peer_is_master()
 
         self.start(work, self.primary, self.term)
 

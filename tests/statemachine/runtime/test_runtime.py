@@ -13,7 +13,7 @@ from collections.abc import Callable
 import pytest
 from attrs import define, field, frozen
 
-from etcdmesos.adapters.stores.memory import MemoryPlace, MemoryStore
+from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
     IllegalEvent,
@@ -549,7 +549,7 @@ def test_who_watches_sees_every_step() -> None:
 
 def test_a_conflict_with_a_real_store() -> None:
     """Two runtimes on one place: the second to save hears of the conflict and wrote nothing."""
-    place = MemoryPlace()
+    place = MemoryBackend()
     other = MemoryStore(place)
     heard: list[Event] = []
 

@@ -33,7 +33,7 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.statemachine.step import Command, Event
 
 
-class Watching(Protocol):
+class MemberWatch(Protocol):
     """A watch on all keys of one member, as in `adapters/etcd/watch.py`."""
 
     def look(self) -> tuple[int, Users]:
@@ -48,7 +48,9 @@ class Watching(Protocol):
         ...
 
 
-StartWatch = Callable[[ReadChanges, int, Callable[[Sequence[Revision]], None], TtlQueue], Watching]
+StartWatch = Callable[
+    [ReadChanges, int, Callable[[Sequence[Revision]], None], TtlQueue], MemberWatch
+]
 """A function that starts a watch on the command's member.
 
 The watch passes all revisions after the specified one to the callback, and looks up the TTLs in the
@@ -56,7 +58,7 @@ queue.
 """
 
 
-class Following:
+class ChangeRecorder:
     """Reads a cluster's changes into memory, and stores them as segments at the target.
 
     One thread may carry out ReadChanges and DiscardChanges, and another one the rest.
@@ -76,7 +78,7 @@ class Following:
         self._clock = clock or LogClock()
         self._tail_bytes = tail_bytes
         self._tail: Tail | None = None
-        self._watch: tuple[str, Watching] | None = None
+        self._watch: tuple[str, MemberWatch] | None = None
         """The URL of the watched member, and the watch."""
         self._log: ChangeLog | None = None
         self._open_backup: Manifest | None = None
@@ -90,7 +92,7 @@ class Following:
     def recent(self) -> Segment | None:
         """Return the revisions in memory, stored or not.  May be called from any thread."""
         tail = self._tail
-        return None if tail is None else tail.whole()
+        return None if tail is None else tail.as_segment()
 
     def carry_out(self, command: Command) -> Event:
         """Execute a command of the follower, and return the result.  Raises EtcdMesosError."""
@@ -106,7 +108,7 @@ class Following:
         assert isinstance(command, StoreSegment)
         return self._store(command, self._log)
 
-    def store_rest(self) -> None:
+    def store_remaining(self) -> None:
         """Store the unsaved revisions when the scheduler exits, as the cluster may stop with it."""
         tail, backup = self._tail, self._open_backup
         if tail is None or backup is None:

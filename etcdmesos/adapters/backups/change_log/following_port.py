@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from etcdmesos.adapters.backups.change_log.following import Following, StartWatch, Watching
+from etcdmesos.adapters.backups.change_log.following import ChangeRecorder, MemberWatch, StartWatch
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
@@ -34,7 +34,7 @@ def watcher(
         after: int,
         on_revisions: Callable[[Sequence[Revision]], None],
         ttls: TtlQueue,
-    ) -> Watching:
+    ) -> MemberWatch:
         identity = (external_tls_identity or tls_identity) if command.outside else tls_identity
         return Watch(
             command.client_url,
@@ -56,7 +56,7 @@ class ChangeLogPort(Port):
     harmless = carries_out
     knows_secrets = True
 
-    def __init__(self, post: Post[Event], following: Following) -> None:
+    def __init__(self, post: Post[Event], following: ChangeRecorder) -> None:
         watch = OrderedWorker("watch")
         super().__init__(
             post, OrderedWorker("change-log"), {ReadChanges: watch, DiscardChanges: watch}
@@ -70,5 +70,5 @@ class ChangeLogPort(Port):
         """Stop the watch, and store the unsaved revisions for at most `close_seconds`."""
         self._following.stop_watch()
         if not self._closed:
-            self._worker.do(self._following.store_rest)
+            self._worker.do(self._following.store_remaining)
         super().close()

@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 from etcdmesos.backups.changes import ClockStep
 
-TOLERANCE = 1.0
+TOLERANCE_SECONDS = 1.0
 """A step of the system clock up to this size is followed at once."""
-SETTLE = 300.0
+SETTLE_SECONDS = 300.0
 """A step that has lasted this long counts as a correction."""
 
 
@@ -35,13 +35,15 @@ class LogClock:
         with self._lock:
             before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
             steady = after + self._offset
-            if after - before > TOLERANCE / 10:  # the thread was paused between the readings
+            if (
+                after - before > TOLERANCE_SECONDS / 10
+            ):  # the thread was paused between the readings
                 return steady
-            if abs(wall - steady) <= TOLERANCE:
+            if abs(wall - steady) <= TOLERANCE_SECONDS:
                 self._offset = wall - after
                 self.step = None
                 return wall
-            if self.step is None or abs(wall - steady - self.step.seconds) > TOLERANCE:
+            if self.step is None or abs(wall - steady - self.step.seconds) > TOLERANCE_SECONDS:
                 self.step = ClockStep(self.step.since if self.step else steady, wall - steady)
             return steady
 
@@ -53,7 +55,11 @@ class LogClock:
         now = self.now()
         with self._lock:
             step = self.step
-            if step is None or now < step.since + SETTLE or (step.seconds < 0 and not backwards):
+            if (
+                step is None
+                or now < step.since + SETTLE_SECONDS
+                or (step.seconds < 0 and not backwards)
+            ):
                 return 0.0
             self._offset = self._offset + step.seconds
             self.step = None

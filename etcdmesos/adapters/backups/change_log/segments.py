@@ -7,7 +7,13 @@ import re
 from collections.abc import Sequence
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, read_each
+from etcdmesos.adapters.backups.target import (
+    SHORT_LIMITS,
+    NotThere,
+    Target,
+    TargetFailed,
+    read_each,
+)
 from etcdmesos.backups.changes import (
     MAX_SEGMENT_BYTES,
     BadSegment,
@@ -28,7 +34,7 @@ from etcdmesos.backups.manifest import (
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.etcd.hashes import DataHash
 
-READ_SECONDS = 10 * SHORT.total
+READ_SECONDS = 10 * SHORT_LIMITS.total
 SUSPECT = ".suspect"
 """A file with a segment's name and this suffix takes that segment out of use."""
 _HASH_FILE_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
@@ -58,7 +64,7 @@ class ChangeLog:
         """Return the segments in a backup's folder, oldest first, except the suspect ones."""
         return _trusted_extents(self._target.below(backup + LOG_SUFFIX).files())
 
-    def with_later(self, backups: Sequence[str]) -> list[str]:
+    def with_later_folders(self, backups: Sequence[str]) -> list[str]:
         """Return `backups`, followed by the other log folders of their timeline after the first.
 
         The backups of those folders may have been deleted.
@@ -73,7 +79,7 @@ class ChangeLog:
         }
         return [*backups, *sorted(later.difference(backups), key=backup_name_order)]
 
-    def mark(self, backup: str, suspect: SuspectLog) -> None:
+    def mark_suspect(self, backup: str, suspect: SuspectLog) -> None:
         """Mark the segments that `suspect` covers, oldest first, so no restore gets past them."""
         folder = self._target.below(backup + LOG_SUFFIX)
         for extent in self.extents(backup):

@@ -25,7 +25,7 @@ from etcdmesos.backups.changes import (
 from etcdmesos.change_log.model import SEGMENT_BYTES, TailState
 
 TAIL_BYTES = 64 * 1024 * 1024
-UNWATCHED = 2.5
+UNWATCHED_SECONDS = 2.5
 """The member is polled every second.
 
 After this long without a response, a revision may be much older than its arrival.
@@ -69,7 +69,7 @@ class Tail:
             for number, _, changes, leases in revisions:
                 if number != self._last + 1:
                     continue
-                if now > self._until + UNWATCHED:
+                if now > self._until + UNWATCHED_SECONDS:
                     self._unwatched.append((self._until, now))
                 revision = Revision(number, now, changes, leases)
                 self._revisions.append(revision)
@@ -175,7 +175,7 @@ class Tail:
             if segment.extent.last >= self._stored:
                 self._stored, self._stored_until = segment.extent.last, segment.extent.until
 
-    def whole(self) -> Segment:
+    def as_segment(self) -> Segment:
         """Return all revisions in memory, stored or not, as one segment."""
         with self._lock:
             return self._segment(self._revisions, self._after, self._since, self._until, False)

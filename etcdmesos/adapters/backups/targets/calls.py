@@ -23,20 +23,20 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.target import (
     IDLE_SECONDS,
-    SHORT,
+    SHORT_LIMITS,
     NotThere,
     TargetBusy,
     TargetFailed,
     Withheld,
 )
 from etcdmesos.adapters.backups.targets.refusals import (
-    may_pass,
-    said,
-    what_to_set,
+    advice_for_status,
+    error_message,
+    is_retryable,
 )
 from etcdmesos.adapters.http.client import (
     BLOCK_BYTES,
-    BadAnswer,
+    BadResponse,
     Limits,
     NotConnected,
     RequestFailed,
@@ -48,7 +48,7 @@ from etcdmesos.untrusted_text import printable
 
 T = TypeVar("T")
 
-ANSWER_BYTES = 16 * 1024 * 1024
+MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 """The largest response that is read into memory, such as an index or a page of a listing."""
 PAUSES = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0)
 """Seconds before each retry, give or take a fifth."""
@@ -56,7 +56,7 @@ RETRY_SECONDS = 10.0
 """No retry starts later than this after the first failure, so a timeout is retried only once."""
 ALIVE_SECONDS = 10.0
 """An unreachable or silent server is retried only if it has answered this recently."""
-MOST_PAGES = 5000
+MAX_PAGES = 5000
 SLOWEST_BYTES_PER_SECOND = 256 * 1024
 """The time limit of a write allows for this speed."""
 _STORED_BYTES_PER_SECOND = 8 * 1024 * 1024
@@ -72,14 +72,14 @@ Explain = Callable[[bytes], str]
 """A function that turns an error's body into one line without secrets, or into ""."""
 Get = Callable[[Mapping[str, str], Limits], AbstractContextManager[Response]]
 """One attempt to read a file, with additional headers.  It must accept `CONTENT_STATUSES`."""
-CONTENT = (200, 206)
+CONTENT_STATUSES = (200, 206)
 
 
 # One attempt
 
 
 @contextlib.contextmanager
-def answered(
+def open_response(
     method: str,
     url: str,
     action: str,
@@ -88,7 +88,7 @@ def answered(
     headers: Mapping[str, str] | None = None,
     body: bytes = b"",
     ok_statuses: Collection[int],
-    explain: Explain = said,
+    explain: Explain = error_message,
     on_refusal: Callable[[Response, bytes], None] | None = None,
 ) -> Iterator[Response]:
     """Send one request, and yield the response if its status is in `ok_statuses`.
@@ -115,18 +115,20 @@ def answered(
             if response.status in ok_statuses:
                 yield response
                 return
-            error_body = response.body(ANSWER_BYTES)
+            error_body = response.body(MAX_RESPONSE_BYTES)
     except RequestFailed as error:
         silent = isinstance(error, NotConnected) or isinstance(error.__cause__, TimeoutError)
         dead = silent and _answered_at.get(server, -math.inf) < began - ALIVE_SECONDS
-        permanent = dead or isinstance(error, BadAnswer)
+        permanent = dead or isinstance(error, BadResponse)
         raise (TargetFailed if permanent else TargetBusy)(f"{action}: {error}") from error
     if on_refusal:
         on_refusal(response, error_body)
-    reason = explain(error_body) or _describe_redirect(response) or what_to_set(response.status)
+    reason = (
+        explain(error_body) or _describe_redirect(response) or advice_for_status(response.status)
+    )
     message = f"{action}: refused with {response.status}" + (f" ({reason})" if reason else "")
     error_type = {403: Withheld, 404: NotThere}.get(response.status, TargetFailed)
-    raise (TargetBusy if may_pass(response.status, reason) else error_type)(message)
+    raise (TargetBusy if is_retryable(response.status, reason) else error_type)(message)
 
 
 def call(
@@ -140,10 +142,10 @@ def call(
     ok_statuses: Collection[int] = (200, 201, 204),
 ) -> bytes:
     """Send one request, and return the response's body.  Raises TargetFailed."""
-    with answered(
+    with open_response(
         method, url, action, limits, headers=headers, body=body, ok_statuses=ok_statuses
     ) as response:
-        return response.body(ANSWER_BYTES)
+        return response.body(MAX_RESPONSE_BYTES)
 
 
 def _describe_redirect(response: Response) -> str:
@@ -158,18 +160,18 @@ def _describe_redirect(response: Response) -> str:
     return ""
 
 
-def writing(size: int) -> Limits:
+def write_limits(size: int) -> Limits:
     """Return the timeouts for writing a file of `size` bytes."""
     return Limits(
-        idle=SHORT.idle + size // _STORED_BYTES_PER_SECOND,
-        total=SHORT.total + size // SLOWEST_BYTES_PER_SECOND,
+        idle=SHORT_LIMITS.idle + size // _STORED_BYTES_PER_SECOND,
+        total=SHORT_LIMITS.total + size // SLOWEST_BYTES_PER_SECOND,
     )
 
 
 # Retries
 
 
-def retried(attempt: Callable[[Limits], T], limits: Limits = SHORT) -> T:
+def with_retries(attempt: Callable[[Limits], T], limits: Limits = SHORT_LIMITS) -> T:
     """Repeat `attempt` while it raises TargetBusy.  All attempts together stay within `limits`."""
     backoff = _Backoff(limits)
     while True:
@@ -189,7 +191,7 @@ class _Backoff:
 
     def limits(self) -> Limits:
         return evolve(
-            self._limits, total=self._deadline - time.monotonic(), whole=self._limits.total
+            self._limits, total=self._deadline - time.monotonic(), reported_total=self._limits.total
         )
 
     def note_progress(self) -> None:
@@ -209,7 +211,7 @@ class _Backoff:
 @contextlib.contextmanager
 def download(get: Get, action: str, seconds: float) -> Iterator[Iterator[bytes]]:
     """Yield a file's blocks, as `Target.read` does.  An interrupted download is resumed."""
-    idle = min(IDLE_SECONDS, max(SHORT.idle, seconds / 3))  # leaves time for a retry
+    idle = min(IDLE_SECONDS, max(SHORT_LIMITS.idle, seconds / 3))  # leaves time for a retry
     blocks = _Download(action).blocks(get, _Backoff(Limits(idle=idle, total=seconds)))
     with contextlib.closing(blocks):
         first = tuple(itertools.islice(blocks, 1))  # raises now if the file is missing
@@ -285,7 +287,7 @@ def all_pages(
     `page` returns the entries for a query, and the query for the next page if there is one.
     """
     seen: dict[T, None] = {}
-    for _ in range(MOST_PAGES):
+    for _ in range(MAX_PAGES):
         entries, next_query = page(query)
         repeated = bool(entries) and all(entry in seen for entry in entries)
         seen.update(dict.fromkeys(entries))

@@ -18,9 +18,9 @@ from etcdmesos.adapters.backups.target import (
     TargetFailed,
     Withheld,
     is_temporary,
-    on_a_thread,
-    subfolder,
+    run_in_thread,
     temporary_name,
+    validated_subfolder,
 )
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.protocol.orders import Means, UploadTarget
@@ -77,7 +77,7 @@ class DirectoryTarget:
         # wait for a stalled scan again instead of starting more threads.
         listing = self._stalled_listings.pop(self._folder, None)
         if listing is None or listing.done():
-            listing = on_a_thread(self._scan)
+            listing = run_in_thread(self._scan)
         try:
             return listing.result(LISTING_SECONDS)
         except TimeoutError:
@@ -128,11 +128,11 @@ class DirectoryTarget:
 
     def below(self, folder: str) -> Target:
         child = copy.copy(self)
-        child._folder = self._folder / subfolder(folder)
+        child._folder = self._folder / validated_subfolder(folder)
         return child
 
     def delete_folder(self, folder: str) -> None:
-        path = self._folder / subfolder(folder)
+        path = self._folder / validated_subfolder(folder)
         with _translate_os_errors():
             while path.exists():
                 with contextlib.suppress(FileNotFoundError):  # another scheduler deletes it, too

@@ -24,25 +24,25 @@ from urllib.parse import quote
 
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
-    SHORT,
+    SHORT_LIMITS,
     NotThere,
     TargetFailed,
     delete_each,
-    subfolder,
+    validated_subfolder,
 )
 from etcdmesos.adapters.backups.targets.calls import (
-    CONTENT,
-    answered,
+    CONTENT_STATUSES,
     call,
     download,
-    retried,
-    writing,
+    open_response,
+    with_retries,
+    write_limits,
 )
 from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.protocol.orders import Means, UploadTarget
 
 INDEX = "index.json"
-COPY = "index.json.copy"
+INDEX_COPY = "index.json.copy"
 _DELETED_STATUSES = (200, 202, 204, 404, 410)
 _MAX_RECENT_FILES = 256
 _FOLDERS = "folders"
@@ -92,10 +92,10 @@ class HttpTarget:
     def files(self) -> tuple[str, ...]:
         """Return the names in the index, or in its copy if the index is missing or damaged."""
         damaged = False
-        for index in (INDEX, COPY):
+        for index in (INDEX, INDEX_COPY):
             get = partial(call, "GET", self._url(index), "reading its index", headers=self._headers)
             with contextlib.suppress(NotThere):
-                content = retried(get)
+                content = with_retries(get)
                 with contextlib.suppress(ValueError, KeyError, TypeError):
                     return tuple(str(name) for name in json.loads(content)["files"])
                 damaged = True
@@ -116,7 +116,9 @@ class HttpTarget:
             extra_headers: Mapping[str, str], limits: Limits
         ) -> AbstractContextManager[Response]:
             headers = {**self._headers, **extra_headers}
-            return answered("GET", url, action, limits, headers=headers, ok_statuses=CONTENT)
+            return open_response(
+                "GET", url, action, limits, headers=headers, ok_statuses=CONTENT_STATUSES
+            )
 
         return download(get, action, seconds)
 
@@ -134,9 +136,9 @@ class HttpTarget:
             if file in names:
                 self._write_index(tuple(name for name in names if name != file))
 
-    def child(self, folder: str) -> HttpTarget:
+    def below(self, folder: str) -> HttpTarget:
         child = copy.copy(self)
-        child._prefix = f"{self._prefix}{subfolder(folder)}."
+        child._prefix = f"{self._prefix}{validated_subfolder(folder)}."
         return child
 
     def delete_folder(self, folder: str) -> None:
@@ -144,7 +146,7 @@ class HttpTarget:
         child = self.below(folder)
         delete_each(sorted({*child.files(), *child._recently_written()}), child.remove_unlisted)
         child._forget_recent(*child._recently_written())
-        for index in (COPY, INDEX):
+        for index in (INDEX_COPY, INDEX):
             child.remove_unlisted(index)
         self._update_folder_index(folder, exists=False)
 
@@ -164,7 +166,7 @@ class HttpTarget:
                     self._recent.remove(entry)
 
     def _exists(self, file: str) -> bool:
-        with contextlib.suppress(NotThere), self.read(file, seconds=SHORT.total):
+        with contextlib.suppress(NotThere), self.read(file, seconds=SHORT_LIMITS.total):
             return True
         return False
 
@@ -172,7 +174,7 @@ class HttpTarget:
         """Delete `file` without updating the index."""
         url = self._url(file)
         action = f"deleting {file}"
-        retried(
+        with_retries(
             partial(
                 call, "DELETE", url, action, headers=self._headers, ok_statuses=_DELETED_STATUSES
             )
@@ -192,7 +194,7 @@ class HttpTarget:
 
     def _write_index(self, names: tuple[str, ...]) -> None:
         content = json.dumps({"files": sorted(names)}, indent=0).encode()
-        for index in (INDEX, COPY):
+        for index in (INDEX, INDEX_COPY):
             self.put_unlisted(index, content)
 
     def put_unlisted(self, file: str, content: bytes) -> None:
@@ -200,7 +202,7 @@ class HttpTarget:
         url = self._url(file)
         action = f"writing {file}"
         put = partial(call, "PUT", url, action, headers=self._headers, body=content)
-        retried(put, writing(len(content)))
+        with_retries(put, write_limits(len(content)))
 
     def _url(self, file: str) -> str:
         return f"{self._base}/{quote(self._prefix + file)}"

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import json
 
-LONGEST = 300
-PASSING_STATUSES = (408, 429, 500, 502, 503, 504)
-PASSING_CODES = frozenset(
+MAX_MESSAGE_CHARS = 300
+RETRYABLE_STATUSES = (408, 429, 500, 502, 503, 504)
+RETRYABLE_CODES = frozenset(
     {
         "BadDigest",
         "BandwidthLimitExceeded",
@@ -30,7 +30,7 @@ PASSING_CODES = frozenset(
 """The S3 error codes that botocore retries, regardless of the HTTP status."""
 
 
-def said(body: bytes) -> str:
+def error_message(body: bytes) -> str:
     """Return `CODE: MESSAGE` from the body of an S3 or WebHDFS error, or "" for any other body."""
     return s3_error(body) or webhdfs_error(body)
 
@@ -58,14 +58,14 @@ def webhdfs_error(body: bytes) -> str:
         return ""
 
 
-def code_of(line: str) -> str:
+def error_code(line: str) -> str:
     """Return the code from a `CODE: MESSAGE` line."""
     return line.partition(":")[0]
 
 
-def may_pass(status: int, line: str) -> bool:
+def is_retryable(status: int, line: str) -> bool:
     """Return whether a retry may succeed, judging by the status and the `error_message` line."""
-    return status in PASSING_STATUSES or code_of(line) in PASSING_CODES
+    return status in RETRYABLE_STATUSES or error_code(line) in RETRYABLE_CODES
 
 
 def _format_error(code: str, message: str) -> str:
@@ -73,10 +73,14 @@ def _format_error(code: str, message: str) -> str:
     words = " ".join(message.partition("\n")[0].split())
     line = f"{code.strip()}: {words}" if words else code.strip()
     printable = "".join(char if char.isprintable() else "?" for char in line)
-    return printable if len(printable) <= LONGEST else printable[: LONGEST - 1] + "…"
+    return (
+        printable
+        if len(printable) <= MAX_MESSAGE_CHARS
+        else printable[: MAX_MESSAGE_CHARS - 1] + "…"
+    )
 
 
-def what_to_set(status: int) -> str:
+def advice_for_status(status: int) -> str:
     """Return advice for an HTTP error that came without a message, or "" if there is none."""
     return _ADVICE_BY_STATUS.get(status, "")
 

@@ -34,28 +34,28 @@ from xml.sax.saxutils import escape
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups.target import (
-    SHORT,
+    SHORT_LIMITS,
     NotThere,
     TargetBusy,
     TargetFailed,
     Withheld,
     delete_each,
     read_each,
-    subfolder,
+    validated_subfolder,
 )
 from etcdmesos.adapters.backups.targets.aws_session import new_session
 from etcdmesos.adapters.backups.targets.calls import (
-    ANSWER_BYTES,
-    CONTENT,
+    CONTENT_STATUSES,
+    MAX_RESPONSE_BYTES,
     Query,
     all_pages,
-    answered,
     download,
-    retried,
-    writing,
+    open_response,
+    with_retries,
+    write_limits,
 )
 from etcdmesos.adapters.backups.targets.refusals import (
-    may_pass,
+    is_retryable,
     s3_error,
 )
 from etcdmesos.adapters.backups.targets.s3_folders import list_in_groups
@@ -69,16 +69,16 @@ from etcdmesos.untrusted_text import printable
 log = get_logger(__name__)
 
 MEBIBYTE = 1024 * 1024
-ROOM = 2
+SIZE_HEADROOM = 2
 """An upload accepts this many times the estimated size."""
 SMALLEST_PARTS = 64 * MEBIBYTE
-ONE_PART_BYTES = SMALLEST_PARTS // ROOM
+ONE_PART_BYTES = SMALLEST_PARTS // SIZE_HEADROOM
 """A snapshot with a larger estimated size uses a multipart upload."""
-LARGEST_PART = 5 * 1024 * MEBIBYTE
+MAX_PART_BYTES = 5 * 1024 * MEBIBYTE
 """S3's limit for one PUT."""
-MOST_PARTS = 100
+MAX_PARTS = 100
 """The URLs of all parts must fit into one framework message (about 50 KB)."""
-COMPLETING = Limits(idle=600.0, total=900.0)
+COMPLETION_LIMITS = Limits(idle=600.0, total=900.0)
 """S3 puts the parts together before it answers, which may take minutes."""
 RENEW_EVERY = 60.0
 """Seconds between two checks of the credentials, which may be rotated during a transfer."""
@@ -115,7 +115,7 @@ class S3Account:
     """botocore's Credentials, which renews itself where it can."""
 
 
-def account(endpoint: str, region: str, key: str, secret: str) -> S3Account:
+def resolve_account(endpoint: str, region: str, key: str, secret: str) -> S3Account:
     """Return an account, with defaults for the empty arguments.
 
     Without a `key`, botocore looks where the AWS tools do: the environment, ~/.aws and instance
@@ -204,13 +204,13 @@ class S3Target:
         if size <= ONE_PART_BYTES:
             url = self._presigned_url("PUT", file, {}, seconds)
             return UploadTarget(means=Means.PUT, parts=(url,), part_bytes=SMALLEST_PARTS)
-        part_bytes = max(SMALLEST_PARTS, math.ceil(size * ROOM / MOST_PARTS))
-        if part_bytes > LARGEST_PART:
-            raise TargetFailed(f"{size} bytes do not fit into {MOST_PARTS} parts")
+        part_bytes = max(SMALLEST_PARTS, math.ceil(size * SIZE_HEADROOM / MAX_PARTS))
+        if part_bytes > MAX_PART_BYTES:
+            raise TargetFailed(f"{size} bytes do not fit into {MAX_PARTS} parts")
         upload_id = self._start_multipart_upload(file)
         parts = tuple(
             self._presigned_url("PUT", file, {"partNumber": str(n), "uploadId": upload_id}, seconds)
-            for n in range(1, math.ceil(size * ROOM / part_bytes) + 1)
+            for n in range(1, math.ceil(size * SIZE_HEADROOM / part_bytes) + 1)
         )
         return UploadTarget(means=Means.PUT, parts=parts, part_bytes=part_bytes)
 
@@ -226,7 +226,7 @@ class S3Target:
         action = f"completing {file}"
         query = {"uploadId": upload_id}
         try:
-            self._call("POST", file, action, query, body, limits=COMPLETING)
+            self._call("POST", file, action, query, body, limits=COMPLETION_LIMITS)
         except TargetFailed:
             # The upload may have been completed, and only the response lost.
             if file not in self._list_names(file):
@@ -300,7 +300,7 @@ class S3Target:
 
         def get(headers: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
             return self._attempt(
-                "GET", file, action, {}, limits, headers=headers, ok_statuses=CONTENT
+                "GET", file, action, {}, limits, headers=headers, ok_statuses=CONTENT_STATUSES
             )
 
         with contextlib.ExitStack() as stack:
@@ -319,7 +319,7 @@ class S3Target:
         return False
 
     def write(self, file: str, content: bytes) -> None:
-        self._call("PUT", file, f"writing {file}", {}, content, limits=writing(len(content)))
+        self._call("PUT", file, f"writing {file}", {}, content, limits=write_limits(len(content)))
 
     def delete(self, file: str) -> None:
         with contextlib.suppress(NotThere):
@@ -327,7 +327,7 @@ class S3Target:
 
     def below(self, folder: str) -> S3Target:
         child = copy.copy(self)
-        child._folder = f"{self._folder}{_SUBFOLDERS_SUFFIX}/{subfolder(folder)}"
+        child._folder = f"{self._folder}{_SUBFOLDERS_SUFFIX}/{validated_subfolder(folder)}"
         return child
 
     def delete_folder(self, folder: str) -> None:
@@ -376,7 +376,7 @@ class S3Target:
         for name in sorted(self._list_names(), reverse=True):
             snapshot_file = name.removesuffix(_UPLOAD_ID_SUFFIX)
             if snapshot_file != name and origin_in(_stem(snapshot_file)) == origin_in(_stem(file)):
-                with self.read(name, seconds=SHORT.total) as blocks:
+                with self.read(name, seconds=SHORT_LIMITS.total) as blocks:
                     upload_id = b"".join(blocks).decode(errors="replace")
                 self._abort(snapshot_file, upload_id)
 
@@ -439,21 +439,21 @@ class S3Target:
         action: str,
         query: Mapping[str, str],
         body: bytes = b"",
-        limits: Limits = SHORT,
+        limits: Limits = SHORT_LIMITS,
     ) -> bytes:
         """Send a request with retries, and return the response's body.  Raises TargetFailed."""
 
-        def attempt(left: Limits) -> bytes:
-            with self._attempt(method, file, action, query, left, body=body) as response:
-                content = response.body(ANSWER_BYTES)
+        def attempt(remaining: Limits) -> bytes:
+            with self._attempt(method, file, action, query, remaining, body=body) as response:
+                content = response.body(MAX_RESPONSE_BYTES)
             # S3 may send the status 200 before it knows the outcome.
             if b"<Error" in content and (reason := s3_error(content)):
-                raise (TargetBusy if may_pass(200, reason) else TargetFailed)(
+                raise (TargetBusy if is_retryable(200, reason) else TargetFailed)(
                     f"{action}: refused ({reason})"
                 )
             return content
 
-        return retried(attempt, limits)
+        return with_retries(attempt, limits)
 
     def _attempt(
         self,
@@ -470,7 +470,7 @@ class S3Target:
         """Sign a request for the bucket's region, and send it once."""
         route = self._route()
         url = self._url(route.endpoint, file, query)
-        return answered(
+        return open_response(
             method,
             url,
             action,

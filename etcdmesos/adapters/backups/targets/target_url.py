@@ -13,7 +13,7 @@ from attrs import evolve, field, frozen
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
-from etcdmesos.adapters.backups.targets.s3 import S3Target, account
+from etcdmesos.adapters.backups.targets.s3 import S3Target, resolve_account
 from etcdmesos.adapters.backups.targets.webhdfs import WebHdfsTarget
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import bracketed
@@ -23,7 +23,7 @@ VIRTUAL = "virtual"
 """The addressing style that puts an S3 bucket into the host name."""
 NAMENODE_PORT = 9870
 """The default WebHDFS port of a NameNode since Hadoop 3.  It was 50070 before."""
-IN_PATHS = "/:@!$&'()*+,;="
+SAFE_PATH_CHARS = "/:@!$&'()*+,;="
 """The characters that need no escaping in a URL's path."""
 
 
@@ -46,7 +46,7 @@ class TargetUrl:
         path = self.path.replace("%", "%25").replace("?", "%3F").replace("#", "%23")
         return f"{self.scheme}://{user}{self.host}{path}"
 
-    def same_place(self, other: TargetUrl) -> bool:
+    def may_share_credentials(self, other: TargetUrl) -> bool:
         """Return whether this URL's credentials may be used for `other` too.
 
         The two must have the same scheme and a common host.  For S3 the scheme is enough, because
@@ -162,9 +162,9 @@ class _Reopened:
         self._lock = threading.Lock()
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.present(), name)
+        return getattr(self.current_target(), name)
 
-    def present(self) -> Target:
+    def current_target(self) -> Target:
         """Read the credentials file, and return a target that uses its credentials."""
         with self._lock:
             access = _with_current_secrets(self._access)
@@ -184,7 +184,7 @@ class _ReopenedBelow:
         self._folder = folder
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._parent.present().below(self._folder), name)
+        return getattr(self._parent.current_target().below(self._folder), name)
 
 
 def _with_current_secrets(access: Access) -> Access:
@@ -200,7 +200,7 @@ def _open_target(access: Access, cluster: str) -> Target:
     url = access.url
     folder = f"{url.path}/{cluster}"
     if url.scheme == "s3":
-        s3_account = account(access.s3_endpoint, access.s3_region, *access.key_and_secret())
+        s3_account = resolve_account(access.s3_endpoint, access.s3_region, *access.key_and_secret())
         return S3Target(s3_account, url.host, folder, virtual_host=access.s3_addressing == VIRTUAL)
     if url.scheme == "hdfs":
         token = access.secrets[0] if access.secrets else ""
@@ -209,5 +209,5 @@ def _open_target(access: Access, cluster: str) -> Target:
         return DirectoryTarget(Path(folder), access.members_user)
     scheduler_auth = access.secrets[0] if access.secrets else ""
     executor_auth = access.secrets[-1] if access.secrets else ""
-    base = f"{url.scheme}://{url.host}{quote(folder, safe=IN_PATHS)}"
+    base = f"{url.scheme}://{url.host}{quote(folder, safe=SAFE_PATH_CHARS)}"
     return HttpTarget(base, authorization=scheduler_auth, upload_authorization=executor_auth)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.target import SHORT, TargetFailed, temporary_name
+from etcdmesos.adapters.backups.target import SHORT_LIMITS, TargetFailed, temporary_name
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget, nearest_existing
 from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
 from etcdmesos.adapters.backups.targets.target_url import Access, opener
@@ -31,7 +31,7 @@ def try_writing(access: Access, cluster: str) -> None:
     content = os.urandom(1024)
     write(name, content)
     try:
-        with target.read(name, seconds=SHORT.total) as blocks:
+        with target.read(name, seconds=SHORT_LIMITS.total) as blocks:
             if b"".join(blocks) != content:
                 raise TargetFailed("the target returned other data than was written")
     finally:

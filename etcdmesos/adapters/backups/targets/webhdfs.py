@@ -23,27 +23,27 @@ from urllib.parse import quote, unquote, urlencode
 
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
-    SHORT,
+    SHORT_LIMITS,
     TargetBusy,
     TargetFailed,
     Withheld,
     is_temporary,
-    subfolder,
     temporary_name,
+    validated_subfolder,
 )
 from etcdmesos.adapters.backups.targets.calls import (
-    ANSWER_BYTES,
-    CONTENT,
+    CONTENT_STATUSES,
+    MAX_RESPONSE_BYTES,
     Query,
     all_pages,
-    answered,
     download,
-    retried,
-    writing,
+    open_response,
+    with_retries,
+    write_limits,
 )
 from etcdmesos.adapters.backups.targets.datanodes import datanodes_of
 from etcdmesos.adapters.backups.targets.refusals import (
-    code_of,
+    error_code,
     webhdfs_error,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
@@ -53,11 +53,11 @@ from etcdmesos.protocol.orders import Means, UploadTarget, server_of
 
 log = get_logger(__name__)
 
-NOT_ACTIVE = ("StandbyException", "RetriableException")
+STANDBY_EXCEPTIONS = ("StandbyException", "RetriableException")
 """The exceptions of a NameNode that is a standby, or is still becoming active."""
-LISTING = Limits(idle=SHORT.idle, total=300.0)
+LISTING_LIMITS = Limits(idle=SHORT_LIMITS.idle, total=300.0)
 """A folder may have any number of files."""
-RENEW_EVERY = 3600.0
+RENEW_INTERVAL_SECONDS = 3600.0
 """The interval between renewals.  By default, each extends a delegation token by a day."""
 
 # WebHDFS ignores the umask.  The cluster's folder keeps other users out.  Its contents are readable
@@ -114,7 +114,7 @@ class WebHdfsTarget:
             with self._ask_datanode("GET", probe, action, limits, range(200, 500)):
                 return location
 
-        location = retried(attempt)
+        location = with_retries(attempt)
         return UploadTarget(means=Means.PUT, parts=(location,), part_bytes=ANY_SIZE)
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
@@ -141,14 +141,14 @@ class WebHdfsTarget:
                 raise
             except TargetFailed:
                 pass  # servers and gateways reject an unknown operation in different ways
-        entries = retried(self._list_unpaged, LISTING)
+        entries = with_retries(self._list_unpaged, LISTING_LIMITS)
         if entries:
             self._root._has_pages = False
         return entries
 
     def _list_page(self, query: Query) -> tuple[list[Entry], Query | None]:
         """Return the entries on one page of a listing, and the query for the next page or None."""
-        body = retried(partial(self._call, "GET", "", _LISTING, query))
+        body = with_retries(partial(self._call, "GET", "", _LISTING, query))
         with _translate_parse_errors(_LISTING):
             page = json.loads(body)["DirectoryListing"]
             entries = list(map(_entry, page["partialListing"]["FileStatuses"]["FileStatus"]))
@@ -206,7 +206,7 @@ class WebHdfsTarget:
             if not location:  # HttpFS sends the content itself
                 yield responses[-1]
                 return
-        with self._ask_datanode("GET", location, action, limits, CONTENT) as response:
+        with self._ask_datanode("GET", location, action, limits, CONTENT_STATUSES) as response:
             yield response
 
     def write(self, file: str, content: bytes) -> None:
@@ -221,12 +221,12 @@ class WebHdfsTarget:
             # HDFS lists a file from its first byte on.  Each attempt needs its own name, because a
             # stalled DataNode may still write to the previous one.
             temporary = temporary_name(file)
-            location = self._upload_url(temporary, action, SHORT)
+            location = self._upload_url(temporary, action, SHORT_LIMITS)
             unfinished.append(temporary)
             with self._ask_datanode(
                 "PUT", location, action, limits, _STORED_STATUSES, content
             ) as response:
-                response.body(ANSWER_BYTES)
+                response.body(MAX_RESPONSE_BYTES)
             if not self._try_rename(temporary, file, action):
                 self.delete(file)  # HttpFS does not overwrite
                 if not self._try_rename(temporary, file, action):
@@ -234,7 +234,7 @@ class WebHdfsTarget:
             unfinished.remove(temporary)
 
         try:
-            retried(attempt, writing(len(content)))
+            with_retries(attempt, write_limits(len(content)))
         finally:
             with contextlib.suppress(TargetFailed):
                 for temporary in unfinished:
@@ -243,23 +243,23 @@ class WebHdfsTarget:
     def _try_rename(self, old: str, new: str, action: str) -> bool:
         destination = f"{unquote(self._folder)}/{new}"
         query = {"op": "RENAME", "destination": destination, "renameoptions": "OVERWRITE"}
-        body = self._call("PUT", old, action, query, SHORT)
+        body = self._call("PUT", old, action, query, SHORT_LIMITS)
         with _translate_parse_errors(action):
             return not body or json.loads(body)["boolean"] is True  # a NameNode sends no body
 
     def delete(self, file: str) -> None:
-        retried(partial(self._call, "DELETE", file, f"deleting {file}", {"op": "DELETE"}))
+        with_retries(partial(self._call, "DELETE", file, f"deleting {file}", {"op": "DELETE"}))
 
     def below(self, folder: str) -> WebHdfsTarget:
         below = copy.copy(self)
-        below._folder = f"{self._folder}/{quote(subfolder(folder))}"
+        below._folder = f"{self._folder}/{quote(validated_subfolder(folder))}"
         return below
 
     def nearest_existing(self) -> WebHdfsTarget:
         """Return the target for this folder if it exists, or else for its nearest parent."""
         target = copy.copy(self)
         target._creates_folders = False
-        while target._folder and not retried(target._exists):
+        while target._folder and not with_retries(target._exists):
             target._folder = target._folder.rpartition("/")[0]
         return target
 
@@ -271,12 +271,14 @@ class WebHdfsTarget:
 
     def delete_folder(self, folder: str) -> None:
         query = {"op": "DELETE", "recursive": "true"}
-        retried(partial(self._call, "DELETE", subfolder(folder), f"deleting {folder}", query))
+        with_retries(
+            partial(self._call, "DELETE", validated_subfolder(folder), f"deleting {folder}", query)
+        )
 
     def _call(self, method: str, file: str, action: str, query: Query, limits: Limits) -> bytes:
         """Make one attempt at an operation with a small response, and return the body."""
         with self._ask_namenode(method, file, action, (200,), limits, **query) as response:
-            body = response.body(ANSWER_BYTES)
+            body = response.body(MAX_RESPONSE_BYTES)
         if b"RemoteException" in body and (reason := _explain_error(body)):
             raise TargetFailed(f"{action}: refused ({reason})")
         return body
@@ -314,7 +316,7 @@ class WebHdfsTarget:
         """Make one request to a DataNode.  If it fails, the error names it and retries avoid it."""
         action = f"{action} at DataNode {server_of(location)}"
         headers = {"Content-Type": "application/octet-stream"}
-        sent = answered(
+        sent = open_response(
             method, location, action, limits, headers=headers, body=body, ok_statuses=ok_statuses
         )
         with self._datanodes.excluding_on_failure(location), _classifying_403(), sent as response:
@@ -340,7 +342,7 @@ class WebHdfsTarget:
         busy = False
         for namenode in (namenodes := self._root._namenodes):
             url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._auth_query})}"
-            request = answered(
+            request = open_response(
                 method, url, action, limits, ok_statuses=ok_statuses, explain=_explain_error
             )
             with contextlib.ExitStack() as stack:
@@ -371,12 +373,12 @@ class WebHdfsTarget:
         """
         if time.monotonic() < self._renew_at:
             return
-        self._renew_at = time.monotonic() + RENEW_EVERY
+        self._renew_at = time.monotonic() + RENEW_INTERVAL_SECONDS
         query = {"op": "RENEWDELEGATIONTOKEN", "token": self._delegation}
         if self._user:
             query["user.name"] = self._user  # names the renewer under simple authentication
         try:
-            self._call("PUT", "", "renewing the delegation token", query, SHORT)
+            self._call("PUT", "", "renewing the delegation token", query, SHORT_LIMITS)
         except TargetFailed as error:
             log.info("the delegation token was not renewed", extra={"reason": str(error)})
 
@@ -413,8 +415,8 @@ def _entry(status: Any) -> Entry:
 
 def _empty_if_folder_missing(response: Response) -> tuple[()]:
     """Return no entries if a 404 means that the folder is missing, or else raise TargetFailed."""
-    reason = webhdfs_error(response.body(ANSWER_BYTES))
-    if code_of(reason) != "FileNotFoundException":
+    reason = webhdfs_error(response.body(MAX_RESPONSE_BYTES))
+    if error_code(reason) != "FileNotFoundException":
         raise TargetFailed(f"{_LISTING}: refused with 404 ({reason or 'this is not WebHDFS'})")
     return ()
 
@@ -429,7 +431,7 @@ def _explain_error(body: bytes) -> str:
     """Return the message in a WebHDFS error, with any advice.  Raises NotActive for a standby."""
     message = webhdfs_error(body)
     # If the request has a token, some versions wrap the standby's exception in another.
-    if any(exception in message for exception in NOT_ACTIVE):
+    if any(exception in message for exception in STANDBY_EXCEPTIONS):
         raise NotActive(message)
     if "InvalidToken" in message:
         return f"{message}; put a new token into -backup-credentials-file"

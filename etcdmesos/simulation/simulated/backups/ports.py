@@ -20,8 +20,12 @@ from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.checking import Checker
 from etcdmesos.adapters.backups.checking import CheckPort as RealCheckPort
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.target import SHORT, TargetFailed
-from etcdmesos.adapters.restore.changes import found_at_target, found_in_memory, published_revisions
+from etcdmesos.adapters.backups.target import SHORT_LIMITS, TargetFailed
+from etcdmesos.adapters.restore.changes import (
+    find_changes_at_target,
+    find_changes_in_memory,
+    published_revisions,
+)
 from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source
@@ -46,8 +50,12 @@ from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.simulation.engine.clock import ProcessClock
 from etcdmesos.simulation.invariants import ImpossibleWorld, Violation
-from etcdmesos.simulation.simulated.backups.rebuild import find_moment
-from etcdmesos.simulation.simulated.backups.storage import CLUSTER, Loan, TargetFrom
+from etcdmesos.simulation.simulated.backups.rebuild import check_and_rebuild
+from etcdmesos.simulation.simulated.backups.storage import (
+    CLUSTER,
+    PublishedDownload,
+    SimulatedTarget,
+)
 from etcdmesos.simulation.simulated.backups.watch import Watch, is_silent
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.statemachine.ports import Post
@@ -56,7 +64,14 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["BackupPort", "ChangeLogPort", "ChangesPort", "CheckPort", "Process", "RestorePort"]
+__all__ = [
+    "BackupPort",
+    "ChangeLogPort",
+    "ChangesPort",
+    "CheckPort",
+    "RestorePort",
+    "SchedulerProcess",
+]
 
 _REQUEST_SECONDS = (0.01, 0.3)
 _SNAPSHOT_READ_SECONDS = (0.1, 3.0)
@@ -68,33 +83,35 @@ _KEY_BITS = 64
 
 
 @define
-class Process:
+class SchedulerProcess:
     """The scheduler process that a port belongs to.  It publishes one download at a time."""
 
     world: World
     clock: ProcessClock
-    party: str
+    endpoint: str
     post: Post[Event]
     framework_id: Callable[[], str]
     cache: CatalogueCache = field(factory=CatalogueCache)
     _published_url: str = ""
 
-    def lend(self, name: str, seconds: float, **content: Any) -> str:
+    def publish(self, name: str, seconds: float, **content: Any) -> str:
         """Publish a download for `seconds` in place of the previous one, and return its URL."""
         storage = self.world.storage
         assert storage is not None
-        self.end_loan()
+        self.unpublish()
         key = storage.random.getrandbits(_KEY_BITS)
-        self._published_url = f"http://{self.party}:12300/restore/{key:016x}"
+        self._published_url = f"http://{self.endpoint}:12300/restore/{key:016x}"
         until = storage.clock.now + seconds
-        download = Loan(name=name, lender=self.party, until=until, clock=self.clock, **content)
-        storage.loans[self._published_url] = download
+        download = PublishedDownload(
+            name=name, scheduler_host=self.endpoint, expires_at=until, clock=self.clock, **content
+        )
+        storage.downloads[self._published_url] = download
         return self._published_url
 
-    def end_loan(self) -> None:
+    def unpublish(self) -> None:
         """Invalidate the last published URL."""
         assert self.world.storage is not None
-        self.world.storage.loans.pop(self._published_url, None)
+        self.world.storage.downloads.pop(self._published_url, None)
 
 
 class _TargetPort:
@@ -103,12 +120,12 @@ class _TargetPort:
     reads: tuple[type, ...] = ()
     """The commands that take longer because they read a snapshot or the change log."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: SchedulerProcess) -> None:
         assert process.world.storage is not None
         self._process = process
         self._storage = storage = process.world.storage
         self._clock = process.clock
-        self._target = TargetFrom(storage, process.party)
+        self._target = SimulatedTarget(storage, process.endpoint)
         self._repository = BackupRepository(
             self._target, CLUSTER, lambda: storage.unix_time, cache=process.cache
         )
@@ -141,14 +158,14 @@ class _TargetPort:
         """Execute the first queued command.  Wait for a stalled target until the idle timeout."""
         if self._closed:
             return
-        if self._storage.stalled and waited < SHORT.idle:
+        if self._storage.stalled and waited < SHORT_LIMITS.idle:
             self._clock.call_after(_POLL_SECONDS, self._carry_out, waited + _POLL_SECONDS)
             return
         command = self._queue[0]
         # Add the cluster's own old backups only once it has served, or they would block its
         # bootstrap.
         if (framework_id := self._process.framework_id()) or self._storage.inherited:
-            self._storage.begin(origin_of(framework_id))
+            self._storage.add_initial_files(origin_of(framework_id))
         try:
             if self._storage.stalled:
                 raise TargetFailed("does not answer")
@@ -156,7 +173,7 @@ class _TargetPort:
         except (Violation, ImpossibleWorld):
             raise
         except EtcdMesosError as error:
-            self._process.world.observer.log.disturbed()
+            self._process.world.observer.log.note_disturbance()
             event = CommandFailed(command=command, reason=str(error), error_type=type(error))
         self._clock.call_after(self._duration(*_REQUEST_SECONDS), self._post_result, event)
 
@@ -187,7 +204,7 @@ class CheckPort(_TargetPort):
 
     carries_out = RealCheckPort.carries_out
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: SchedulerProcess) -> None:
         super().__init__(process)
         self._checker = Checker(
             self._target, CLUSTER, process.cache, lambda: self._storage.unix_time
@@ -206,11 +223,11 @@ class ChangeLogPort(_TargetPort):
 
     carries_out: tuple[type, ...] = (ReadChanges, DiscardChanges, OpenLog, StoreSegment)
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: SchedulerProcess) -> None:
         super().__init__(process)
         world = process.world
         self.following = world.cores.following(
-            partial(Watch, world, process.clock, process.party),
+            partial(Watch, world, process.clock, process.endpoint),
             lambda: self._target,
             LogClock(lambda: self._storage.unix_time, lambda: world.clock.now),
             tail_bytes=world.options.tail_bytes,
@@ -242,7 +259,9 @@ class ChangeLogPort(_TargetPort):
         process = self._process
         if self._closed:
             return
-        if waited < _MEMBER_TIMEOUT and is_silent(process.world, process.party, command.client_url):
+        if waited < _MEMBER_TIMEOUT and is_silent(
+            process.world, process.endpoint, command.client_url
+        ):
             self._clock.call_after(
                 _POLL_SECONDS, self._read_changes, command, waited + _POLL_SECONDS
             )
@@ -260,7 +279,7 @@ class ChangesPort(_TargetPort):
     carries_out: tuple[type, ...] = (FindChanges, FindStoredChanges, PublishChanges)
     reads = (FindStoredChanges,)
 
-    def __init__(self, process: Process, recent: Callable[[], Segment | None]) -> None:
+    def __init__(self, process: SchedulerProcess, recent: Callable[[], Segment | None]) -> None:
         """Create the port.  `recent` returns the part of the change log that is in memory."""
         super().__init__(process)
         self._recent = recent
@@ -269,9 +288,9 @@ class ChangesPort(_TargetPort):
         """Start `command`.  Only FindStoredChanges waits for the target."""
         event: Event
         if isinstance(command, FindChanges):
-            event = found_in_memory(command, self._recent())
+            event = find_changes_in_memory(command, self._recent())
         elif isinstance(command, PublishChanges):
-            url = self._process.lend("", command.seconds, revisions=partial(self._read, command))
+            url = self._process.publish("", command.seconds, revisions=partial(self._read, command))
             event = ChangesPublished(after=command.after, last=command.last, url=url)
         else:
             super().submit(command)
@@ -280,7 +299,7 @@ class ChangesPort(_TargetPort):
 
     def _execute(self, command: Command) -> Event:
         assert isinstance(command, FindStoredChanges)
-        return found_at_target(command, self._open_repository(), self._recent())
+        return find_changes_at_target(command, self._open_repository(), self._recent())
 
     def _read(self, command: PublishChanges) -> Iterable[Revision]:
         return published_revisions(command, self._open_repository, self._recent())
@@ -297,7 +316,7 @@ class RestorePort(_TargetPort):
     carries_out: tuple[type, ...] = (CheckBackup, PublishSnapshot, UnpublishSnapshot)
     reads = (CheckBackup,)
 
-    def __init__(self, process: Process, recent: Callable[[], Segment | None]) -> None:
+    def __init__(self, process: SchedulerProcess, recent: Callable[[], Segment | None]) -> None:
         """Create the port.  `recent` returns the part of the change log that is in memory."""
         super().__init__(process)
         self._recent = recent
@@ -306,12 +325,12 @@ class RestorePort(_TargetPort):
     def submit(self, command: Command, /) -> None:
         """Queue `command`.  UnpublishSnapshot invalidates the URL at once."""
         if isinstance(command, UnpublishSnapshot):
-            self._process.end_loan()
+            self._process.unpublish()
         super().submit(command)
 
     def close(self) -> None:
         super().close()
-        self._process.end_loan()
+        self._process.unpublish()
 
     def _execute(self, command: Command) -> Event:
         if isinstance(command, PublishSnapshot):
@@ -325,7 +344,7 @@ class RestorePort(_TargetPort):
         self._rebuilt = None
         if self._storage.cutting:
             raise TargetFailed("the connection was cut")
-        answer, snapshot = find_moment(
+        answer, snapshot = check_and_rebuild(
             self._process.world, command, self._repository, self._recent()
         )
         if snapshot is not None and isinstance(answer, BackupChecked):
@@ -336,7 +355,7 @@ class RestorePort(_TargetPort):
         point, snapshot = (
             self._point_in_time_snapshot(command) if command.point.moment else (command.point, None)
         )
-        url = self._process.lend(point.name, command.seconds, rebuilt_snapshot=snapshot)
+        url = self._process.publish(point.name, command.seconds, rebuilt_snapshot=snapshot)
         return SnapshotPublished(point=point, url=url)
 
     def _point_in_time_snapshot(self, command: PublishSnapshot) -> tuple[RestorePoint, Snapshot]:

@@ -14,17 +14,17 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, not_covered_error
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
-from etcdmesos.simulation.simulated.backups.segments import keys_in
+from etcdmesos.simulation.simulated.backups.segments import keys_by_revision
 from etcdmesos.simulation.simulated.backups.storage import Storage
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["find_moment"]
+__all__ = ["check_and_rebuild"]
 
 
-def find_moment(
+def check_and_rebuild(
     world: World, command: CheckBackup, repository: BackupRepository, recent: Segment | None = None
 ) -> tuple[BackupChecked | BackupDamaged, Snapshot | None]:
     """Run the real backup check, and return its result and the snapshot that it built, if any.
@@ -34,8 +34,8 @@ def find_moment(
     assert world.storage is not None
     builder = _Builder(world.storage, repository)
     answer = world.cores.checked(command, repository, built=builder, recent=recent)
-    world.observer.log.checked(command, answer, builder.made)
-    return answer, builder.made
+    world.observer.log.on_backup_checked(command, answer, builder.result)
+    return answer, builder.result
 
 
 class _Builder:
@@ -44,7 +44,7 @@ class _Builder:
     def __init__(self, storage: Storage, repository: BackupRepository) -> None:
         self._storage = storage
         self._repository = repository
-        self.made: Snapshot | None = None
+        self.result: Snapshot | None = None
 
     def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
         """Move the base backup to the plan's revision, and keep that snapshot in `result`.
@@ -54,15 +54,17 @@ class _Builder:
         base = plan.base
         storage = self._storage
         self._repository.check(base, seconds=seconds)
-        self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT_SUFFIX))
+        self.result = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT_SUFFIX))
         revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
         if revision == snapshot.revision:
             return Rebuilt(revision=revision, size=base.size, sha256=base.sha256)
         if revision < snapshot.state.compacted:
             raise not_covered_error(Moment(revision=plan.revision), [plan.log])
-        written = keys_in(plan.log.revisions(snapshot.revision, revision))
-        self.made = rebuilt = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
-        storage.built.add(rebuilt.sha256)
+        written = keys_by_revision(plan.log.revisions(snapshot.revision, revision))
+        self.result = rebuilt = evolve(
+            snapshot, state=snapshot.state.at_revision(revision, written)
+        )
+        storage.rebuilt_hashes.add(rebuilt.sha256)
         return Rebuilt(
             revision=revision, size=len(rebuilt.content), sha256=rebuilt.sha256, changed=True
         )

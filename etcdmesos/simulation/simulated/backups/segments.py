@@ -10,21 +10,21 @@ from attrs import define, field, frozen
 from etcdmesos.adapters.backups.change_log.segments import SUSPECT
 from etcdmesos.backups.changes import BadSegment, Change, Extent, Revision, Segment, decode
 
-__all__ = ["Filed", "Segments", "keys_in", "revision_of"]
+__all__ = ["Segments", "StoredSegment", "keys_by_revision", "put_revision"]
 
 
-def revision_of(number: int, key: str) -> Revision:
+def put_revision(number: int, key: str) -> Revision:
     """Return the change log revision of a simulated put, whose entry is only its key."""
     return Revision(number, 0.0, (Change(deleted=False, entry=key.encode()),))
 
 
-def keys_in(revisions: Iterable[Revision]) -> dict[int, str]:
+def keys_by_revision(revisions: Iterable[Revision]) -> dict[int, str]:
     """Return the key that each revision wrote, by revision number."""
     return {revision.number: revision.changes[0].entry.decode() for revision in revisions}
 
 
 @frozen
-class Filed:
+class StoredSegment:
     """A complete segment and its location at the target."""
 
     folder: str
@@ -38,11 +38,11 @@ class Segments:
 
     files: dict[str, dict[str, bytes]] = field(factory=dict)
     """The files' contents, by folder and file name."""
-    _stored: dict[tuple[str, str], Filed] = field(factory=dict)
+    _stored: dict[tuple[str, str], StoredSegment] = field(factory=dict)
     """The segments that a scheduler has stored and neither deleted nor marked as suspect."""
     _damaged: set[tuple[str, str]] = field(factory=set)
 
-    def put(self, folder: str, file: str, content: bytes) -> Filed | None:
+    def put(self, folder: str, file: str, content: bytes) -> StoredSegment | None:
         """Store a file.  Return its segment, or None if it is not a complete segment."""
         self.remove(folder, file)
         self.files.setdefault(folder, {})[file] = content
@@ -50,7 +50,7 @@ class Segments:
         segment = _try_decode(file, content)
         if segment is None:
             return None
-        stored = self._stored[folder, file] = Filed(folder, file, segment)
+        stored = self._stored[folder, file] = StoredSegment(folder, file, segment)
         return stored
 
     def remove(self, folder: str, file: str) -> None:
@@ -66,18 +66,18 @@ class Segments:
             path: stored for path, stored in self._stored.items() if stored.folder != folder
         }
 
-    def spoil(self, stored: Filed, *, gone: bool) -> None:
+    def damage(self, stored: StoredSegment, *, gone: bool) -> None:
         """Flip a bit of a segment's file, or delete the file if `gone`."""
         self._damaged.add((stored.folder, stored.file))
         content = self.files[stored.folder].pop(stored.file)
         if not gone:
             self.files[stored.folder][stored.file] = content[:-1] + bytes([content[-1] ^ 1])
 
-    def stored(self) -> list[Filed]:
+    def stored(self) -> list[StoredSegment]:
         """Return the segments in order of arrival, including those that faults have damaged."""
         return list(self._stored.values())
 
-    def sound(self) -> list[Filed]:
+    def intact(self) -> list[StoredSegment]:
         """Return the undamaged segments in order of arrival."""
         return [stored for path, stored in self._stored.items() if path not in self._damaged]
 

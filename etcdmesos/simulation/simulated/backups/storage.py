@@ -33,25 +33,32 @@ from etcdmesos.protocol.orders import Means, UploadTarget
 from etcdmesos.simulation.engine.clock import Clock, ProcessClock
 from etcdmesos.simulation.engine.network import Network
 from etcdmesos.simulation.facts import BackupRemoved
-from etcdmesos.simulation.simulated.backups.segments import Filed, Segments
+from etcdmesos.simulation.simulated.backups.segments import Segments, StoredSegment
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.state import State
 
-__all__ = ["PARTY", "UNIX_START", "Storage", "StorageWatcher", "Taken", "TargetFrom"]
+__all__ = [
+    "BACKUP_ENDPOINT",
+    "UNIX_START",
+    "SimulatedTarget",
+    "Storage",
+    "StorageWatcher",
+    "UploadedSnapshot",
+]
 
-PARTY = "backups"
+BACKUP_ENDPOINT = "backups"
 CLUSTER = "simulated"
 UNIX_START = 1_795_000_000.0
 """The Unix time at which a simulation starts.  All wall clocks are accurate."""
 HOUR = 3600.0
-FOREIGN = "0f0e0d0c"
+FOREIGN_ORIGIN = "0f0e0d0c"
 """The origin of another framework's backups, of the same cluster name."""
-EARLIER = "1f1e1d1c"
+EARLIER_ORIGIN = "1f1e1d1c"
 """The origin of an earlier cluster, from whose backups the new one is restored."""
 
 
 @frozen(kw_only=True)
-class Taken:
+class UploadedSnapshot:
     """The facts about an uploaded snapshot, against which oracles check its manifest."""
 
     snapshot: Snapshot
@@ -61,12 +68,12 @@ class Taken:
 
 
 @frozen(kw_only=True, eq=False)
-class Loan:
+class PublishedDownload:
     """A snapshot or a part of the change log that a scheduler serves at a temporary URL."""
 
     name: str
-    lender: str
-    until: float
+    scheduler_host: str
+    expires_at: float
     clock: ProcessClock
     """The clock of the scheduler's process."""
     rebuilt_snapshot: Snapshot | None = None
@@ -83,23 +90,23 @@ def _decode_manifest(content: bytes, name: str) -> Manifest:
 class StorageWatcher(Protocol):
     """An observer of the changes at the backup target."""
 
-    def backup_counts(self, manifest: Manifest, taken: Taken | None) -> None:
+    def on_backup_completed(self, manifest: Manifest, taken: UploadedSnapshot | None) -> None:
         """Record a new manifest.  `taken` is None if the stored snapshot does not match it."""
         ...
 
-    def backup_found(self, manifest: Manifest) -> None:
+    def on_backup_found(self, manifest: Manifest) -> None:
         """Record an intact backup that existed before the simulation started."""
         ...
 
-    def backup_removed(self, removed: BackupRemoved) -> None:
+    def on_backup_removed(self, removed: BackupRemoved) -> None:
         """Record the removal of a committed backup, or of a snapshot without a manifest."""
         ...
 
-    def segment_stored(self, filed: Filed) -> None:
+    def on_segment_stored(self, filed: StoredSegment) -> None:
         """Record that a complete segment was stored."""
         ...
 
-    def folder_removed(self, folder: str) -> None:
+    def before_folder_removed(self, folder: str) -> None:
         """Record that a folder of segments is about to be deleted."""
         ...
 
@@ -129,13 +136,13 @@ class Storage:
     """Whether the server confirms an upload but stores only half of it."""
     mute: bool = False
     """Whether half of the responses to successful writes and deletes are lost."""
-    loans: dict[str, Loan] = field(factory=dict)
+    downloads: dict[str, PublishedDownload] = field(factory=dict)
     """The downloads that schedulers have published for executors, by URL."""
-    built: set[str] = field(factory=set)
+    rebuilt_hashes: set[str] = field(factory=set)
     """The SHA-256 of each snapshot that was built from a backup and the change log."""
     segments: Segments = field(factory=Segments)
     _files: dict[str, bytes] = field(factory=dict)
-    _uploads: dict[str, Taken] = field(factory=dict)
+    _uploads: dict[str, UploadedSnapshot] = field(factory=dict)
     _removed: set[str] = field(factory=set)
     """The names of the committed backups whose removal has been reported."""
     _damaged: set[str] = field(factory=set)
@@ -151,11 +158,11 @@ class Storage:
         self.refusing = self.stalled = self.full = self.bare = False
         self.cutting = self.truncating = self.mute = False
 
-    def note(self, upload: Taken) -> None:
+    def register_upload(self, upload: UploadedSnapshot) -> None:
         """Remember a snapshot that is being uploaded, by its SHA-256."""
         self._uploads[upload.snapshot.sha256] = upload
 
-    def begin(self, origin: str) -> None:
+    def add_initial_files(self, origin: str) -> None:
         """Create, once, the files that predate the simulation.
 
         These are an operator's file, another framework's backup, and at random some old backups of
@@ -164,9 +171,9 @@ class Storage:
         if self._has_initial_files:
             return
         self._has_initial_files = True
-        origin = EARLIER if self.inherited else origin
+        origin = EARLIER_ORIGIN if self.inherited else origin
         self._files["read-me.txt"] = b"the operator's"
-        self._add_old_backup(FOREIGN, 30 * HOUR)
+        self._add_old_backup(FOREIGN_ORIGIN, 30 * HOUR)
         for number in range(max(self.random.choice((0, 0, 2, 5)), self.inherited)):
             self._add_old_backup(origin, (6 * number + 1.5) * HOUR)
         if self.random.random() < 0.5:
@@ -185,7 +192,7 @@ class Storage:
         manifest = Manifest(
             name=name,
             cluster=CLUSTER,
-            framework="another" if origin == FOREIGN else "",
+            framework="another" if origin == FOREIGN_ORIGIN else "",
             cluster_id="before",
             generation=0,
             member="etcd-1",
@@ -197,16 +204,16 @@ class Storage:
             sha256=snapshot.sha256,
             tool="before",
         )
-        self.note(Taken(snapshot=snapshot, learner=False))
+        self.register_upload(UploadedSnapshot(snapshot=snapshot, learner=False))
         self._files |= {
             name + SNAPSHOT_SUFFIX: snapshot.content,
             name + MANIFEST_SUFFIX: encode(manifest),
         }
-        self.watcher.backup_found(manifest)
+        self.watcher.on_backup_found(manifest)
 
     # Access for operators, oracles and faults
 
-    def sound_ones(self, origin: str = "") -> tuple[Manifest, ...]:
+    def intact_backups(self, origin: str = "") -> tuple[Manifest, ...]:
         """Return the intact committed backups of `origin` ("" for all), oldest first."""
         matching = [m for m in self.manifests() if origin in ("", origin_in(m.name))]
         return tuple(manifest for manifest in matching if self._intact_upload(manifest))
@@ -218,9 +225,9 @@ class Storage:
 
     def was_sent(self, snapshot: Snapshot) -> bool:
         """Return whether `snapshot` was uploaded, or built from a backup and the change log."""
-        return snapshot.sha256 in self._uploads or snapshot.sha256 in self.built
+        return snapshot.sha256 in self._uploads or snapshot.sha256 in self.rebuilt_hashes
 
-    def counted(self) -> list[tuple[Manifest, Snapshot]]:
+    def committed_backups(self) -> list[tuple[Manifest, Snapshot]]:
         """Return each committed backup with its original snapshot, even if it is damaged now."""
         known = (manifest for manifest in self.manifests() if manifest.sha256 in self._uploads)
         return [(manifest, self._uploads[manifest.sha256].snapshot) for manifest in known]
@@ -232,7 +239,7 @@ class Storage:
         )
         return [_decode_manifest(self._files[name + MANIFEST_SUFFIX], name) for name in names]
 
-    def spoil(self, name: str, *, gone: bool) -> None:
+    def damage_snapshot(self, name: str, *, gone: bool) -> None:
         """Corrupt the snapshot of a committed backup, or delete it if `gone`."""
         self._damaged.add(name)
         if gone:
@@ -246,20 +253,20 @@ class Storage:
 
     # File operations.  They may raise TargetFailed even after they have taken effect.
 
-    def reach(self, endpoint: str) -> None:
+    def check_access(self, endpoint: str) -> None:
         """Raise TargetFailed unless `endpoint` can access the files now."""
-        if not self.lists_for(endpoint):
+        if not self.shows_files_to(endpoint):
             raise NotThere("no such file or directory")
 
-    def lists_for(self, endpoint: str) -> bool:
+    def shows_files_to(self, endpoint: str) -> bool:
         """Return whether a listing shows the files.  Raises TargetFailed if the request fails."""
-        if not self.network.connected(endpoint, PARTY):
+        if not self.network.connected(endpoint, BACKUP_ENDPOINT):
             raise TargetFailed("no connection")
         if self.refusing:
             raise TargetFailed("refused with 503")
         return not self.bare
 
-    def answer(self) -> None:
+    def maybe_lose_response(self) -> None:
         """Raise TargetFailed for half of the responses while the `mute` fault is active."""
         if self.mute and self.random.random() < 0.5:
             raise TargetFailed("the connection was cut before the answer was complete")
@@ -279,9 +286,9 @@ class Storage:
         if self.full:
             raise TargetFailed("refused with 507")
         self._files[file] = content[: len(content) // 2] if self.truncating else content
-        self.answer()
+        self.maybe_lose_response()
 
-    def cut(self, file: str, content: bytes) -> None:
+    def abort_upload(self, file: str, content: bytes) -> None:
         """Handle an interrupted upload, which leaves half of the file if `keeps_partial`."""
         if self.keeps_partial and file not in self._files:
             self._files[file] = content[: len(content) // 2]
@@ -293,8 +300,8 @@ class Storage:
         self._files[file] = content
         if name := backup_name_of_file(file, MANIFEST_SUFFIX):
             manifest = decode(content, CLUSTER, name)
-            self.watcher.backup_counts(manifest, self._intact_upload(manifest))
-        self.answer()
+            self.watcher.on_backup_completed(manifest, self._intact_upload(manifest))
+        self.maybe_lose_response()
 
     def remove(self, file: str, *, abandoned: bool = False) -> None:
         """Delete `file` if it exists, and report its backup's removal to the watcher."""
@@ -306,7 +313,7 @@ class Storage:
         # Report a backup only once, although both its manifest and its snapshot are deleted.
         if existed and name and name not in self._removed:
             self._removed |= {name} if committed else set()
-            self.watcher.backup_removed(
+            self.watcher.on_backup_removed(
                 BackupRemoved(
                     name=name,
                     age=self.unix_time - taken_at(name),
@@ -319,9 +326,9 @@ class Storage:
                     ),
                 )
             )
-        self.answer()
+        self.maybe_lose_response()
 
-    def _intact_upload(self, manifest: Manifest) -> Taken | None:
+    def _intact_upload(self, manifest: Manifest) -> UploadedSnapshot | None:
         """Return the upload that `manifest` describes, or None if the stored snapshot differs."""
         content = self._files.get(manifest.name + SNAPSHOT_SUFFIX, b"")
         sha256 = hashlib.sha256(content).hexdigest()
@@ -331,68 +338,70 @@ class Storage:
 
 
 @frozen
-class TargetFrom:
+class SimulatedTarget:
     """A Target that accesses the storage from one network endpoint."""
 
     storage: Storage
-    party: str
+    endpoint: str
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        self.storage.reach(self.party)
-        return UploadTarget(means=Means.PUT, parts=(f"http://{PARTY}/{file}",), part_bytes=1 << 40)
+        self.storage.check_access(self.endpoint)
+        return UploadTarget(
+            means=Means.PUT, parts=(f"http://{BACKUP_ENDPOINT}/{file}",), part_bytes=1 << 40
+        )
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
         self.storage.remove(file, abandoned=True)
 
     def files(self) -> tuple[str, ...]:
         listed = self.storage.names()
-        return listed if self.storage.lists_for(self.party) else ()
+        return listed if self.storage.shows_files_to(self.endpoint) else ()
 
     def folders(self) -> tuple[str, ...]:
         listed = tuple(self.storage.segments.files)
-        return listed if self.storage.lists_for(self.party) else ()
+        return listed if self.storage.shows_files_to(self.endpoint) else ()
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
         yield iter((self.storage.content(file),))
 
     def write(self, file: str, content: bytes) -> None:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
         self.storage.put(file, content)
 
     def delete(self, file: str) -> None:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
         self.storage.remove(file)
 
-    def below(self, folder: str) -> FolderFrom:
-        return FolderFrom(self.storage, self.party, folder)
+    def below(self, folder: str) -> SimulatedSubfolder:
+        return SimulatedSubfolder(self.storage, self.endpoint, folder)
 
     def delete_folder(self, folder: str) -> None:
-        self.storage.reach(self.party)
-        self.storage.watcher.folder_removed(folder)
+        self.storage.check_access(self.endpoint)
+        self.storage.watcher.before_folder_removed(folder)
         if folder in self.storage.segments.files:
             self.storage.segments.remove_folder(folder)
-            self.storage.answer()
+            self.storage.maybe_lose_response()
 
 
 @frozen
-class FolderFrom(TargetFrom):
+class SimulatedSubfolder(SimulatedTarget):
     """A Target for a change log subfolder, to which only schedulers write."""
 
     folder: str
 
     def files(self) -> tuple[str, ...]:
         listed = tuple(self.storage.segments.files.get(self.folder, ()))
-        return listed if self.storage.lists_for(self.party) else ()
+        return listed if self.storage.shows_files_to(self.endpoint) else ()
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
         content = self.storage.segments.files.get(self.folder, {}).get(file)
         if content is None:
             raise NotThere(f"reading {file}: refused with 404")
@@ -400,15 +409,15 @@ class FolderFrom(TargetFrom):
 
     def write(self, file: str, content: bytes) -> None:
         storage = self.storage
-        storage.reach(self.party)
+        storage.check_access(self.endpoint)
         if storage.full:
             raise TargetFailed("refused with 507")
         stored_content = content[: len(content) // 2] if storage.truncating else content
         if (segment := storage.segments.put(self.folder, file, stored_content)) is not None:
-            storage.watcher.segment_stored(segment)
-        storage.answer()
+            storage.watcher.on_segment_stored(segment)
+        storage.maybe_lose_response()
 
     def delete(self, file: str) -> None:
-        self.storage.reach(self.party)
+        self.storage.check_access(self.endpoint)
         self.storage.segments.remove(self.folder, file)
-        self.storage.answer()
+        self.storage.maybe_lose_response()

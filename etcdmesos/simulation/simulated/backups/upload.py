@@ -19,8 +19,13 @@ from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor.commands import FetchSnapshot, SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent
 from etcdmesos.protocol.orders import ExtendSnapshot
-from etcdmesos.simulation.simulated.backups.segments import keys_in
-from etcdmesos.simulation.simulated.backups.storage import PARTY, Loan, Storage, Taken
+from etcdmesos.simulation.simulated.backups.segments import keys_by_revision
+from etcdmesos.simulation.simulated.backups.storage import (
+    BACKUP_ENDPOINT,
+    PublishedDownload,
+    Storage,
+    UploadedSnapshot,
+)
 from etcdmesos.simulation.simulated.etcd.data_directory import OfflineFailure, Snapshot
 from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.world import EtcdClient
@@ -34,7 +39,7 @@ if TYPE_CHECKING:
 __all__ = ["NoUploadPort", "UploadPort", "download", "download_changes"]
 
 
-SNAPSHOT_WITHIN = 20.0
+SNAPSHOT_TIMEOUT = 20.0
 _TRANSFER_SECONDS = (0.3, 9.0)
 """The range of the time that a transfer takes."""
 _STEP_SECONDS = 0.5
@@ -42,19 +47,19 @@ _STEP_SECONDS = 0.5
 
 
 @define(eq=False)
-class _Sending:
+class _Upload:
     """An upload in progress."""
 
     command: SendBackup
-    begun: float
+    started_at: float
     stopped: bool = False
     content: bytes = b""
     revision: int = 0
     term: int = 0
     etcd: EtcdProcess | None = None
     """The process that streams the snapshot, or None if a saved file is uploaded."""
-    left: float = 0.0
-    idle: float = 0.0
+    remaining_seconds: float = 0.0
+    idle_seconds: float = 0.0
     """The time since the last progress."""
 
     @property
@@ -91,8 +96,8 @@ class UploadPort:
         self._host = container.host
         self._sandbox = container.sandbox
         self._post = post
-        self._client = EtcdClient(container.host.network, container.host.name, SNAPSHOT_WITHIN)
-        self._current_upload: _Sending | None = None
+        self._client = EtcdClient(container.host.network, container.host.name, SNAPSHOT_TIMEOUT)
+        self._current_upload: _Upload | None = None
         self._closed = False
 
     def submit(self, command: Command, /) -> None:
@@ -109,16 +114,16 @@ class UploadPort:
                 reason = "another backup is being ended still"
                 self._post(CommandFailed(command=command, reason=reason))
                 return
-            self._current_upload = upload = _Sending(command, self._storage.clock.now)
+            self._current_upload = upload = _Upload(command, self._storage.clock.now)
             self._begin(upload)
 
     def close(self) -> None:
         """Abort the upload in progress, because the executor exits."""
         self._closed = True
         if self._current_upload is not None and self._current_upload.content:
-            self._storage.cut(self._current_upload.file, self._current_upload.content)
+            self._storage.abort_upload(self._current_upload.file, self._current_upload.content)
 
-    def _begin(self, upload: _Sending) -> None:
+    def _begin(self, upload: _Upload) -> None:
         """Upload the saved snapshot that the command names, or else ask etcd for its status."""
         command = upload.command
         if command.kept is not None:
@@ -133,7 +138,7 @@ class UploadPort:
         client.status(command.client_url, self._or_fail(upload, self._request_snapshot))
 
     def _or_fail(
-        self, upload: _Sending, on_success: Callable[[_Sending, Any], None]
+        self, upload: _Upload, on_success: Callable[[_Upload, Any], None]
     ) -> Callable[[Any], None]:
         """Return a callback that fails `upload` on an error, and otherwise calls `on_success`."""
 
@@ -145,7 +150,7 @@ class UploadPort:
 
         return answered
 
-    def _request_snapshot(self, upload: _Sending, health: MemberHealth) -> None:
+    def _request_snapshot(self, upload: _Upload, health: MemberHealth) -> None:
         if not health.serving_voter:
             self._fail(upload, "etcd is no voter that knows a leader")
             return
@@ -155,57 +160,59 @@ class UploadPort:
         client = evolve(self._client, user=bool(upload.command.user_token))
         client.snapshot(url, self._or_fail(upload, self._start_transfer))
 
-    def _start_transfer(self, upload: _Sending, snapshot: Snapshot) -> None:
+    def _start_transfer(self, upload: _Upload, snapshot: Snapshot) -> None:
         upload.content = snapshot.content
         learner = snapshot.member_id in snapshot.state.learners
-        self._storage.note(Taken(snapshot=snapshot, learner=learner, at=self._storage.clock.now))
-        upload.left = self._storage.random.uniform(*_TRANSFER_SECONDS)
+        self._storage.register_upload(
+            UploadedSnapshot(snapshot=snapshot, learner=learner, at=self._storage.clock.now)
+        )
+        upload.remaining_seconds = self._storage.random.uniform(*_TRANSFER_SECONDS)
         self._advance(upload)
 
-    def _advance(self, upload: _Sending) -> None:
+    def _advance(self, upload: _Upload) -> None:
         """Advance the upload by one step: abort it, wait, finish it, or report progress."""
         if self._closed:
             return
         storage = self._storage
         command = upload.command
         if reason := self._abort_reason(upload):
-            storage.cut(upload.file, upload.content)
+            storage.abort_upload(upload.file, upload.content)
             self._fail(upload, reason)
             return
-        connected = storage.network.connected(self._host.name, PARTY)
+        connected = storage.network.connected(self._host.name, BACKUP_ENDPOINT)
         if storage.stalled or not connected:
-            upload.idle += _STEP_SECONDS
-        elif upload.left <= 0.0:
+            upload.idle_seconds += _STEP_SECONDS
+        elif upload.remaining_seconds <= 0.0:
             self._finish(upload)
             return
         else:
-            upload.idle = 0.0
-            upload.left -= _STEP_SECONDS
+            upload.idle_seconds = 0.0
+            upload.remaining_seconds -= _STEP_SECONDS
             size = len(upload.content)
             self._post(BackupMoved(name=command.name, sent=size // 2, size=size))
         storage.clock.call_after(_STEP_SECONDS, self._advance, upload)
 
-    def _abort_reason(self, upload: _Sending) -> str:
+    def _abort_reason(self, upload: _Upload) -> str:
         """Return why the upload fails now, or "" if it continues."""
         storage = self._storage
         command = upload.command
         if upload.stopped:
             return "it was stopped"
-        if storage.clock.now >= upload.begun + command.seconds:
+        if storage.clock.now >= upload.started_at + command.seconds:
             return "it took too long altogether"
-        if upload.idle >= command.idle_seconds:
+        if upload.idle_seconds >= command.idle_seconds:
             return "the target takes no more"
         if storage.bare:
             return "no such file or directory"
         if storage.refusing:
             return "the target refuses it with 503"
-        if storage.cutting and upload.left < _TRANSFER_SECONDS[1] / 2:
+        if storage.cutting and upload.remaining_seconds < _TRANSFER_SECONDS[1] / 2:
             return "the connection was cut"
         if upload.etcd is not None and not upload.etcd.running:
             return "no snapshot from etcd: the connection was cut"
         return ""
 
-    def _finish(self, upload: _Sending) -> None:
+    def _finish(self, upload: _Upload) -> None:
         try:
             self._storage.put_snapshot(upload.file, upload.content)
         except TargetFailed as error:
@@ -223,7 +230,7 @@ class UploadPort:
             )
         )
 
-    def _fail(self, upload: _Sending, reason: str) -> None:
+    def _fail(self, upload: _Upload, reason: str) -> None:
         self._current_upload = None
         if not self._closed:
             self._post(CommandFailed(command=upload.command, reason=reason))
@@ -250,7 +257,7 @@ def download_changes(
     published = yield from _transfer(order, storage, endpoint, raise_if_cancelled)
     assert published.revisions is not None
     try:
-        return keys_in(published.revisions())
+        return keys_by_revision(published.revisions())
     except EtcdMesosError as error:
         raise OfflineFailure(f"the scheduler answered 502: {error}") from error
 
@@ -260,7 +267,7 @@ def _transfer(
     storage: Storage,
     endpoint: str,
     raise_if_cancelled: Callable[[], None],
-) -> Generator[float, None, Loan]:
+) -> Generator[float, None, PublishedDownload]:
     """Yield steps until the download is complete, and return it.  Raises OfflineFailure."""
     deadline = storage.clock.now + command.seconds
     idle = 0.0
@@ -269,8 +276,8 @@ def _transfer(
     while True:
         yield _STEP_SECONDS
         raise_if_cancelled()
-        published = storage.loans.get(command.url)
-        if published is None or (not started and storage.clock.now > published.until):
+        published = storage.downloads.get(command.url)
+        if published is None or (not started and storage.clock.now > published.expires_at):
             raise OfflineFailure(_CONNECTION_CUT if started else _NOT_PUBLISHED)
         if storage.clock.now >= deadline:
             raise OfflineFailure("fetching the backup: it took too long altogether")
@@ -279,7 +286,7 @@ def _transfer(
             started = True
             remaining -= _STEP_SECONDS
             if remaining <= 0.0:
-                storage.loans.pop(command.url, None)  # a URL serves one full download
+                storage.downloads.pop(command.url, None)  # a URL serves one full download
                 return published
         elif (idle := idle + _STEP_SECONDS) >= command.idle_seconds:
             raise OfflineFailure(f"fetching the backup: nothing came for {idle:g} s")
@@ -289,22 +296,24 @@ _NOT_PUBLISHED = "the scheduler answered 404: there is no such backup"
 _CONNECTION_CUT = "fetching the backup: the connection was cut"
 
 
-def _data_arrives(storage: Storage, published: Loan, endpoint: str) -> bool:
+def _data_arrives(storage: Storage, published: PublishedDownload, endpoint: str) -> bool:
     """Return whether the download makes progress now.  Raises OfflineFailure if it has failed."""
-    connected = storage.network.connected(endpoint, published.lender)
+    connected = storage.network.connected(endpoint, published.scheduler_host)
     # Revisions in the scheduler's memory need no backup target.
     if published.revisions is not None:
         return connected and not published.clock.stopped
     if storage.refusing or storage.cutting:
         raise OfflineFailure("the scheduler answered 502: the target refuses it")
     try:
-        storage.reach(published.lender)
+        storage.check_access(published.scheduler_host)
     except TargetFailed:
         return False
     return connected and not storage.stalled and not published.clock.stopped
 
 
-def _verified_snapshot(command: FetchSnapshot, storage: Storage, published: Loan) -> Snapshot:
+def _verified_snapshot(
+    command: FetchSnapshot, storage: Storage, published: PublishedDownload
+) -> Snapshot:
     """Return the downloaded snapshot.  Raises OfflineFailure unless its size and hash match."""
     try:
         content = (

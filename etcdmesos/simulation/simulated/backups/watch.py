@@ -14,7 +14,7 @@ from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.simulation.engine.clock import ProcessClock
 from etcdmesos.simulation.engine.network import address_of
-from etcdmesos.simulation.simulated.backups.segments import revision_of
+from etcdmesos.simulation.simulated.backups.segments import put_revision
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hexadecimal
 
@@ -38,7 +38,7 @@ def is_silent(world: World, endpoint: str, url: str) -> bool:
     process = _process_at(world, url)
     hangs = process is not None and (process.paused or not process.ready)
     return hangs or not world.network.connected(
-        endpoint, world.network.party_at(address_of(url)[0])
+        endpoint, world.network.endpoint_at(address_of(url)[0])
     )
 
 
@@ -66,7 +66,7 @@ class Watch:
         self._send_scheduled = False
         self._end_error = self._open_error(command.cluster_id)
         """The error that ended the watch, or None while it is open."""
-        world.observer.log.disturbed()
+        world.observer.log.note_disturbance()
         if self._end_error is None:
             world.observer.log.watches.append(self)
             self._send_soon()
@@ -91,7 +91,7 @@ class Watch:
         process = self._connected_process()
         if process is None:
             assert self._end_error is not None
-            self._world.observer.log.disturbed()
+            self._world.observer.log.note_disturbance()
             raise self._end_error
         self.applied(process)  # it may have received the leader's snapshot
         state = process.raft.state
@@ -122,7 +122,7 @@ class Watch:
             self._end(EtcdMesosError("the connection was cut"))
         if process is None or self._end_error is not None:
             return None
-        self._world.observer.log.watched(process)
+        self._world.observer.log.on_watch_response(process)
         return process
 
     def _send_soon(self) -> None:
@@ -148,5 +148,5 @@ class Watch:
         self._sent_revision = max(self._sent_revision, state.revision)
         if state.lacks_writes:
             self._world.observer.log.misread.update(written.items())
-        self._world.observer.log.delivered(written.values())
-        self._on_revisions([revision_of(number, key) for number, key in written.items()])
+        self._world.observer.log.on_delivered(written.values())
+        self._on_revisions([put_revision(number, key) for number, key in written.items()])

@@ -13,7 +13,7 @@ from etcdmesos.simulation.simulated.etcd.data_directory import (
 )
 from etcdmesos.simulation.simulated.etcd.options import EtcdOptions, Version
 from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
-from etcdmesos.simulation.simulated.etcd.surroundings import Role, Timing
+from etcdmesos.simulation.simulated.etcd.runtime import Role, Timing
 from etcdmesos.simulation.simulated.etcd.world import Alarm, EtcdClient, EtcdWorld
 
 __all__ = [

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from etcdmesos.simulation.engine.network import address_of
-from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, bootstrapped
+from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, bootstrap_directory
 from etcdmesos.simulation.simulated.etcd.members import Member, initial_members
 from etcdmesos.simulation.simulated.etcd.process import NO_SPACE, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.raft import Raft
@@ -34,7 +34,7 @@ class Boot:
         process = self._process
         for url in (process.options.peer_url, process.options.client_url):
             address = address_of(url)
-            if not self._world.network.listen(*address, process.server.at(url)):
+            if not self._world.network.listen(*address, process.server.listener_at(url)):
                 reason = f"listen tcp {address[0]}:{address[1]}: bind: address already in use"
                 process.after(0.01, process.exit, 1, reason)
                 return
@@ -149,8 +149,8 @@ class Boot:
         ]
         seconds = network.latency(process.host.name, process.host.name)
         for url in sorted(urls):
-            host = network.party_at(address_of(url)[0])
-            host_exists = host in network.parties
+            host = network.endpoint_at(address_of(url)[0])
+            host_exists = host in network.endpoints
             peer = self._world.at_peer_url(url)
             if host_exists and network.connected(process.host.name, host):
                 if peer is None:
@@ -175,7 +175,7 @@ class Boot:
                 self._process.exit(1, f"member {own_member.id:x} has already been bootstrapped")
                 return
         self._start_raft(
-            self._replace_directory(directory, bootstrapped(configured, own_member.id))
+            self._replace_directory(directory, bootstrap_directory(configured, own_member.id))
         )
 
     def _join(
@@ -190,7 +190,7 @@ class Boot:
                 "information from the given URLs",
             )
             return
-        existing = peer.listed()
+        existing = peer.local_members()
         if len(existing) != len(configured):
             process.exit(1, "error validating peerURLs: member count is unequal")
             return

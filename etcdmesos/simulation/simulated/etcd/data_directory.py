@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 
 
-__all__ = ["DataDirectory", "HardState", "OfflineFailure", "Snapshot", "Writer", "restore"]
+__all__ = ["DataDirectory", "HardState", "OfflineFailure", "Snapshot", "WalWriter", "restore"]
 
 
 @frozen
@@ -234,7 +234,7 @@ def _restored_state(old: State, members: dict[int, Member], index: int) -> State
     return state
 
 
-def bootstrapped(members: dict[int, Member], own_id: int) -> DataDirectory:
+def bootstrap_directory(members: dict[int, Member], own_id: int) -> DataDirectory:
     """Return the data directory of a new cluster's member, before its first election."""
     if own_id not in members:
         raise ImpossibleWorld("a member that is not in its own cluster")
@@ -262,23 +262,23 @@ class _Write:
     """The changes that one fsync makes durable."""
 
     hard_state: HardState
-    first: int | None
+    first_index: int | None
     """The lowest index that changed; None when no entry did."""
     entries: list[Entry]
-    whole: RaftLog | None
+    whole_log: RaftLog | None
     """The whole log if its base has changed.  It is then written instead of `entries`."""
 
-    def carry_out(self, directory: DataDirectory) -> None:
+    def apply_to(self, directory: DataDirectory) -> None:
         directory.hard_state = self.hard_state
-        if self.whole is not None:
-            directory.log = self.whole
-            directory.backend_index = max(directory.backend_index, self.whole.base_index)
-        elif self.first is not None:
-            directory.log.drop_after(self.first - 1)
+        if self.whole_log is not None:
+            directory.log = self.whole_log
+            directory.backend_index = max(directory.backend_index, self.whole_log.base_index)
+        elif self.first_index is not None:
+            directory.log.drop_after(self.first_index - 1)
             directory.log.entries.extend(self.entries)
 
 
-class Writer:
+class WalWriter:
     """Writes one process's log."""
 
     def __init__(self, process: EtcdProcess) -> None:
@@ -303,7 +303,7 @@ class Writer:
         disk = process.host.disk
         seconds = disk.fsync_seconds()
         if seconds + disk.delay > process.options.timing.election / 2 and not process.silent:
-            process.be_silent(True)
+            process.set_silent(True)
         disk.sync(seconds, self._on_fsync_done, self._current_write, callbacks)
 
     def _take_unsaved_changes(self) -> _Write:
@@ -319,8 +319,8 @@ class Writer:
         process = self._process
         if write is not self._current_write or process.directory is None:
             return  # The process has ended meanwhile.
-        write.carry_out(process.directory)
-        process.do(self._finish_write, (callbacks,))
+        write.apply_to(process.directory)
+        process.run_or_defer(self._finish_write, (callbacks,))
 
     def _finish_write(self, callbacks: list[Callable[[], None]]) -> None:
         """Count the fsync, run its callbacks, and start the next one if saves are waiting."""
@@ -328,7 +328,7 @@ class Writer:
         seconds = self._process.clock.now - self._fsync_started_at
         self.fsyncs = Fsyncs(count=self.fsyncs.count + 1, seconds=self.fsyncs.seconds + seconds)
         if self._process.silent:
-            self._process.be_silent(False)
+            self._process.set_silent(False)
         for callback in callbacks:
             callback()
         if self._waiting and self._current_write is None:
@@ -344,6 +344,6 @@ class Writer:
             return
         interrupted, self._current_write = self._current_write, None
         if interrupted is not None and (flush or self._process.random.random() < 0.5):
-            interrupted.carry_out(directory)
+            interrupted.apply_to(directory)
         if flush:
-            self._take_unsaved_changes().carry_out(directory)
+            self._take_unsaved_changes().apply_to(directory)

@@ -34,9 +34,9 @@ class Progress:
     match: int = 0
     epoch: int = 0
     """The link epoch in which an append was last sent."""
-    under_way: bool = False
+    awaiting_reply: bool = False
     """Whether the last append is still unanswered."""
-    told: int = 0
+    sent_commit: int = 0
     """The commit index last sent in this epoch."""
 
 
@@ -45,7 +45,7 @@ class Leadership:
 
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
-        self._runtime = raft.around
+        self._runtime = raft.runtime
         self._ended = False
         self._durable_index = 0
         """The last index on the leader's own disk, which is its own match index."""
@@ -57,7 +57,7 @@ class Leadership:
         self._pending_reads: list[Callable[[int], None]] = []
         self._term_start_index = raft.log.last_index + 1
         self.progress: dict[int, Progress] = {}
-        self.configuration_applied()
+        self.on_membership_changed()
 
     # Proposals
 
@@ -88,7 +88,7 @@ class Leadership:
 
         # A leader writes to its disk while its followers write to theirs.
         for peer, progress in self.progress.items():
-            if not progress.under_way:
+            if not progress.awaiting_reply:
                 self._send_append(peer, progress)
         self._runtime.save(entry_is_durable)
 
@@ -101,8 +101,8 @@ class Leadership:
         if not epoch:
             return
         progress.epoch = epoch
-        progress.under_way = True
-        progress.told = 0
+        progress.awaiting_reply = True
+        progress.sent_commit = 0
         previous = progress.next - 1
         previous_term = log.term_at(previous)
         if previous_term is None:
@@ -132,7 +132,7 @@ class Leadership:
         progress = self.progress.get(sender)
         if progress is None:
             return
-        progress.under_way = False
+        progress.awaiting_reply = False
         if accepted:
             progress.next = max(progress.next, index + 1)
             if index > progress.match:
@@ -146,7 +146,7 @@ class Leadership:
         elif index < progress.match:
             # The follower has lost acknowledged entries.  As in etcd, the commit index in the next
             # heartbeat makes it panic.
-            progress.told = 0
+            progress.sent_commit = 0
             self._send_commit_index(sender, progress)
             return
         else:
@@ -158,8 +158,8 @@ class Leadership:
         """Send a peer the commit index, as a heartbeat would, unless it was already sent."""
         raft = self._raft
         commit = min(progress.match, raft.commit)
-        if commit > progress.told:
-            progress.told = commit
+        if commit > progress.sent_commit:
+            progress.sent_commit = commit
             self._runtime.send(peer, type(raft).on_commit, raft.term, commit)
 
     # Commit
@@ -178,14 +178,14 @@ class Leadership:
         # Only entries of the own term are committed by counting (raft's figure 8).
         if index <= raft.commit or index < self._term_start_index:
             return
-        raft.advance(index)
+        raft.commit_to(index)
         if self._ended:
             return
         for peer, peer_progress in progress.items():
             self._send_commit_index(peer, peer_progress)
         self._answer_reads()
 
-    def configuration_applied(self) -> None:
+    def on_membership_changed(self) -> None:
         """Track the progress of exactly the peers that are on the member list."""
         raft = self._raft
         listed = (*raft.state.voters, *raft.state.learners)
@@ -237,7 +237,7 @@ class Leadership:
 
     # Timers
 
-    def review(self) -> None:
+    def update_timers(self) -> None:
         """Send appends to peers that reconnected or do not follow, and run CheckQuorum's timer."""
         raft, runtime = self._raft, self._runtime
         for peer_id, progress in self.progress.items():
@@ -246,17 +246,17 @@ class Leadership:
                 continue
             peer = runtime.peer(peer_id)
             follows = peer is not None and peer.leader == raft.id and peer.term == raft.term
-            if epoch != progress.epoch or not (follows or progress.under_way):
+            if epoch != progress.epoch or not (follows or progress.awaiting_reply):
                 self._send_append(peer_id, progress)
         if self._has_quorum():
-            self.stop_clock()
+            self.stop_quorum_timer()
         elif self._quorum_timer is None:
             # etcd checks once per election timeout whether a quorum was active since the last
             # check.
             wait = raft.timing.election * (1 + runtime.random.random())
             self._quorum_timer = runtime.after(wait, self._check_quorum)
 
-    def stop_clock(self) -> None:
+    def stop_quorum_timer(self) -> None:
         """Cancel the pending CheckQuorum, if there is one."""
         if self._quorum_timer is not None:
             self._quorum_timer.cancel()
@@ -274,7 +274,7 @@ class Leadership:
 
     # Leadership transfer
 
-    def hand_over(self, to: int) -> None:
+    def transfer_to(self, to: int) -> None:
         """Transfer leadership to a voter: bring it up to date, then have it campaign at once."""
         self._transferee = to
         self._transfer_timer = self._runtime.after(self._raft.timing.election, self._abort_transfer)
@@ -286,14 +286,14 @@ class Leadership:
         if peer != self._transferee or progress is None:
             return
         if progress.match == self._raft.log.last_index:
-            self._runtime.send(peer, type(self._raft).on_time_out_now, self._raft.term)
+            self._runtime.send(peer, type(self._raft).on_timeout_now, self._raft.term)
 
     def _abort_transfer(self) -> None:
         self._transferee = 0
 
-    def end(self) -> None:
+    def step_down(self) -> None:
         """End this leadership: cancel its timers, and disable its pending callbacks."""
         self._ended = True
-        self.stop_clock()
+        self.stop_quorum_timer()
         if self._transfer_timer is not None:
             self._transfer_timer.cancel()

@@ -71,7 +71,7 @@ NOT_ENOUGH_STARTED = Refusal(
 NOT_LEADER = Refusal(_FAILED_PRECONDITION, "etcdserver: not leader")
 BAD_TRANSFEREE = Refusal(_FAILED_PRECONDITION, "etcdserver: bad leader transferee")
 UNHEALTHY = Refusal(_UNAVAILABLE, "etcdserver: unhealthy cluster")
-UNWELL = Refusal(_UNAVAILABLE, "etcd calls itself unhealthy", certain=False)
+HEALTH_CHECK_FAILED = Refusal(_UNAVAILABLE, "etcd calls itself unhealthy", certain=False)
 """A failed /health check.  The real response has no gRPC code."""
 NOT_FOR_LEARNERS = Refusal(_UNAVAILABLE, "etcdserver: rpc not supported for learner")
 LEADER_CHANGED = Refusal(_UNAVAILABLE, "etcdserver: leader changed", certain=False)
@@ -171,9 +171,7 @@ def may_promote(members: Iterable[Member]) -> bool:
     return sum(member.started for member in voters) + 1 >= quorum(len(voters) + 1)
 
 
-def refusal_of_add(
-    members: Sequence[Member], removed: Iterable[int], new: Member
-) -> Refusal | None:
+def validate_add(members: Sequence[Member], removed: Iterable[int], new: Member) -> Refusal | None:
     """Return the error with which a committed add is rejected, or None if it is valid."""
     if new.id in removed:
         return MEMBER_NOT_FOUND
@@ -208,13 +206,13 @@ class Reconfiguration:
     def add(self, exchange: Exchange, peer_urls: tuple[str, ...], learner: bool) -> None:
         """Handle MemberAdd, and respond with the new member."""
         # The real ID depends on the current second.  A counter makes it unique here.
-        now = self._process.world.next_request()
+        now = self._process.world.next_request_id()
         new = Member(member_id(peer_urls, "", now), tuple(sorted(peer_urls)), learner=learner)
         refusal = self._check_add(new)
         if refusal is not None:
             self._server.answer(exchange, refusal)
             return
-        self._server.propose_for(
+        self._server.propose_and_answer(
             exchange, Kind.ADD, new, lambda result: result if _is_refusal(result) else new
         )
 
@@ -243,7 +241,7 @@ class Reconfiguration:
         if refusal is not None:
             self._server.answer(exchange, refusal)
             return
-        self._server.propose_for(
+        self._server.propose_and_answer(
             exchange, Kind.REMOVE, target_id, lambda result: result if _is_refusal(result) else None
         )
 
@@ -282,7 +280,7 @@ class Reconfiguration:
         process.world.network.deliver(
             process.host.name,
             leader.host.name,
-            leader.do,
+            leader.run_or_defer,
             leader.server.promote_for_peer,
             (
                 learner_id,
@@ -302,7 +300,7 @@ class Reconfiguration:
         if refusal is not None:
             callback(refusal)
             return
-        self._server.propose_and(
+        self._server.propose_with_callback(
             Kind.PROMOTE,
             learner_id,
             lambda result: callback(result if _is_refusal(result) else None),
@@ -335,7 +333,9 @@ class Reconfiguration:
             else:
                 process.after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
 
-        process.world.network.deliver(leader.host.name, process.host.name, process.do, arrived, ())
+        process.world.network.deliver(
+            leader.host.name, process.host.name, process.run_or_defer, arrived, ()
+        )
 
 
 def _is_refusal(result: Any) -> bool:

@@ -8,7 +8,7 @@ from functools import cached_property
 from attrs import field, frozen
 
 from etcdmesos.simulation.invariants import ImpossibleWorld
-from etcdmesos.simulation.simulated.etcd.surroundings import Timing
+from etcdmesos.simulation.simulated.etcd.runtime import Timing
 
 __all__ = ["OPTIONS_WITH_EFFECT", "EtcdOptions", "Version"]
 
@@ -138,7 +138,7 @@ class Version:
         return self.minor >= (3, 5)
 
     @property
-    def guards_its_status(self) -> bool:
+    def status_needs_login(self) -> bool:
         """Return whether Status, MemberList and LeaseRevoke need a login when auth is enabled."""
         if self.minor == (3, 4):
             return self.numbers >= (3, 4, 44)

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any
 
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.engine.hosts import Host
-from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Writer
+from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, WalWriter
 from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry, Kind
 from etcdmesos.simulation.simulated.etcd.members import Member, hexadecimal
 from etcdmesos.simulation.simulated.etcd.options import EtcdOptions
 from etcdmesos.simulation.simulated.etcd.raft import Raft
+from etcdmesos.simulation.simulated.etcd.runtime import Links, Role
 from etcdmesos.simulation.simulated.etcd.server import Server
 from etcdmesos.simulation.simulated.etcd.state import Flip
-from etcdmesos.simulation.simulated.etcd.surroundings import Links, Role
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.world import EtcdWorld
@@ -79,7 +79,7 @@ class EtcdProcess:
         """The data whose log it is replaying slowly.  Meanwhile it answers on its peer port."""
         self.links = Links(self)
         self.server = Server(self)
-        self.writer = Writer(self)
+        self.writer = WalWriter(self)
         self._raft: Raft | None = None
         self._deferred_calls: list[tuple[Callable[..., object], Any]] = []
         self._unsent_messages: list[tuple[int, Callable[..., None], Any]] = []
@@ -113,7 +113,7 @@ class EtcdProcess:
     def cluster_id(self) -> int:
         return self.directory.cluster_id if self.directory is not None else 0
 
-    def listed(self) -> tuple[Member, ...]:
+    def local_members(self) -> tuple[Member, ...]:
         """Return the member list that the peer port serves, without quorum and perhaps stale."""
         return self.replaying.first_members() if self.replaying else self.raft.state.list()
 
@@ -128,7 +128,7 @@ class EtcdProcess:
         self._flushed = max(directory.backend_index, raft.state.applied)
         self._batch_began = self.clock.now
         raft.start(wait)
-        self.links.learn(raft.state.members.values())
+        self.links.update_addresses(raft.state.members.values())
         if self.member_id in raft.state.removed:
             self.exit(self.world.version_of(self).removed_exit_status, REMOVED)
             return
@@ -158,7 +158,7 @@ class EtcdProcess:
         if raft is None or raft.leadership is None or not transferee:
             self._end(TERMINATED, "terminated")
             return
-        raft.leadership.hand_over(transferee)
+        raft.leadership.transfer_to(transferee)
         self.after(0.05 + 0.1 * self.random.random(), self._end, TERMINATED, "terminated")
 
     def _choose_transferee(self) -> int:
@@ -182,7 +182,7 @@ class EtcdProcess:
             return
         self.paused = True
         if self._raft is not None:
-            self._raft.stop_clocks()
+            self._raft.stop_timers()
         self.world.relink()
 
     def resume(self) -> None:
@@ -199,20 +199,20 @@ class EtcdProcess:
     def flip(self, key: str) -> None:
         """Corrupt the value of `key` in the backend file, which etcd reads without a checksum."""
         self._corrupt_backend(Flip(key, self.cluster_id, self.member_id))
-        self.world.tell(self, f"has a wrong value of {key}")
+        self.world.report_event(self, f"has a wrong value of {key}")
 
     def lose_last_write(self) -> None:
         """Drop the last write from the backend, although its entry counts as applied."""
         key = next(reversed(self.raft.state.keys))
         self._corrupt_backend(Flip(key, self.cluster_id, self.member_id, lost=True))
-        self.world.tell(self, f"has lost {key}")
+        self.world.report_event(self, f"has lost {key}")
 
     def _corrupt_backend(self, flip: Flip) -> None:
         assert self.directory is not None
-        self.raft.state.suffer(flip)
+        self.raft.state.corrupt(flip)
         for log in (self.raft.log, self.directory.log):
             log.base = log.base.copy()  # other members may share it
-            log.base.suffer(flip)
+            log.base.corrupt(flip)
 
     def _end(self, status: int, reason: str) -> None:
         """Stop the process, decide what has reached the disk, and release its resources."""
@@ -233,7 +233,7 @@ class EtcdProcess:
         if self.directory is not None and self.directory.holder is self:
             self.directory.holder = None
         self.server.close()
-        self.world.ended(self)
+        self.world.remove_exited(self)
         if self.on_exit is not None:
             self.on_exit(self)
 
@@ -249,9 +249,9 @@ class EtcdProcess:
     def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Call `function` after `delay`.  A pause postpones the call, and an exit drops it."""
         due = self.host.next_run(self.clock.now + delay)
-        return self.clock.call_at(due, self.do, function, arguments)
+        return self.clock.call_at(due, self.run_or_defer, function, arguments)
 
-    def do(self, function: Callable[..., object], arguments: Any) -> None:
+    def run_or_defer(self, function: Callable[..., object], arguments: Any) -> None:
         """Call `function` as soon as the process is unpaused and has CPU, unless it has exited."""
         if self.phase is Phase.ENDED:
             return
@@ -271,10 +271,10 @@ class EtcdProcess:
         if link is not None:
             peer = link.process
             self.world.network.deliver(
-                self.host.name, peer.host.name, peer.take, self, method, arguments
+                self.host.name, peer.host.name, peer.receive_message, self, method, arguments
             )
 
-    def be_silent(self, silent: bool) -> None:
+    def set_silent(self, silent: bool) -> None:
         """Hold back messages to peers during a slow fsync, or release them afterwards.
 
         In etcd, the loop that writes to disk also sends to peers.
@@ -283,12 +283,14 @@ class EtcdProcess:
         held, self._unsent_messages = self._unsent_messages, []
         for to, method, arguments in held:
             self.send(to, method, *arguments)
-        self.world.review()
+        self.world.update_timers()
 
-    def take(self, sender: EtcdProcess, method: Callable[..., None], arguments: Any) -> None:
+    def receive_message(
+        self, sender: EtcdProcess, method: Callable[..., None], arguments: Any
+    ) -> None:
         """Handle a raft message, unless its sender knows that this member was removed."""
         if self.phase is Phase.RUNNING and self.member_id not in sender.removed_peers():
-            self.do(self._handle_message, (sender, method, arguments))
+            self.run_or_defer(self._handle_message, (sender, method, arguments))
 
     def _handle_message(
         self, sender: EtcdProcess, method: Callable[..., None], arguments: Any
@@ -325,7 +327,7 @@ class EtcdProcess:
         else:
             self.writer.save(callback)
 
-    def applied(self, index: int, entry: Entry, result: Any) -> None:
+    def on_applied(self, index: int, entry: Entry, result: Any) -> None:
         """Handle an applied entry: track backend flushes, act on it, and respond to its client."""
         now = self.clock.now
         if now - self._batch_began >= _BACKEND_FLUSH_SECONDS:
@@ -337,26 +339,26 @@ class EtcdProcess:
             self._on_membership_changed()
         elif entry.kind is Kind.PUBLISH and entry.data[0] == self.member_id and not self.ready:
             self.ready = True
-            self.world.tell(self, "ready")
-            self.server.serve()
-        self.server.applied(entry, result)
+            self.world.report_event(self, "ready")
+            self.server.serve_waiting_requests()
+        self.server.on_applied(entry, result)
         self._compact(index)
 
-    def snapshot_installed(self) -> None:
+    def on_snapshot_installed(self) -> None:
         """Handle a leader's snapshot, which has replaced the backend and the member list."""
-        self.world.tell(self, "has the leader's snapshot")
+        self.world.report_event(self, "has the leader's snapshot")
         self._on_membership_changed()
 
     def _on_membership_changed(self) -> None:
         """Update replication and peer addresses, and exit soon if this member was removed."""
         raft = self.raft
         if raft.leadership is not None:
-            raft.leadership.configuration_applied()
-        self.links.learn(raft.state.members.values())
+            raft.leadership.on_membership_changed()
+        self.links.update_addresses(raft.state.members.values())
         if self.member_id in raft.state.removed:
-            self.leave(_EXIT_AFTER_REMOVAL_SECONDS)
+            self.exit_after_removal(_EXIT_AFTER_REMOVAL_SECONDS)
 
-    def leave(self, delay: float) -> None:
+    def exit_after_removal(self, delay: float) -> None:
         """Schedule the exit of a member that has learned of its own removal."""
         if not self._leaving:
             self._leaving = True
@@ -378,17 +380,17 @@ class EtcdProcess:
                 base.apply(old_index, raft.log.entry(old_index))
             raft.log.compact(compact_index, base)
 
-    def elected(self) -> None:
+    def on_elected(self) -> None:
         """Report that this member has become leader."""
-        self.world.tell(self, f"leader in term {self.raft.term}")
+        self.world.report_event(self, f"leader in term {self.raft.term}")
         if self.world.on_elected is not None:
             self.world.on_elected(self)
 
-    def changed(self) -> None:
+    def on_role_changed(self) -> None:
         """Notify the server and update all timers, after raft's role or leader has changed."""
         if self.phase is Phase.RUNNING:
-            self.server.leader_changed()
-            self.world.review()
+            self.server.check_leader_change()
+            self.world.update_timers()
 
     def __repr__(self) -> str:
         return f"<etcd {self.options.name} {hexadecimal(self.member_id)} {self.phase.value}>"

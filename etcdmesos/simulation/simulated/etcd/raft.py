@@ -23,8 +23,8 @@ from etcdmesos.simulation.simulated.etcd.data_directory import HardState
 from etcdmesos.simulation.simulated.etcd.leadership import Leadership
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind, RaftLog
 from etcdmesos.simulation.simulated.etcd.members import quorum
+from etcdmesos.simulation.simulated.etcd.runtime import RaftRuntime, Role, Timing
 from etcdmesos.simulation.simulated.etcd.state import State
-from etcdmesos.simulation.simulated.etcd.surroundings import Role, Surroundings, Timing
 
 __all__ = ["Raft"]
 
@@ -35,7 +35,7 @@ class Raft:
     def __init__(
         self,
         own_id: int,
-        runtime: Surroundings,
+        runtime: RaftRuntime,
         log: RaftLog,
         state: State,
         hard_state: HardState,
@@ -44,7 +44,7 @@ class Raft:
         pre_vote: bool,
     ) -> None:
         self.id = own_id
-        self.around = runtime
+        self.runtime = runtime
         self.log = log
         self.state = state
         self.timing = timing
@@ -76,40 +76,40 @@ class Raft:
         """Set the first election timeout to `wait` seconds.  With None it is random as usual."""
         self._first_election_timeout = wait
 
-    def review(self) -> None:
+    def update_timers(self) -> None:
         """Start or stop the timers to match the current links and roles."""
         if self.leadership is not None:
-            self.leadership.review()
+            self.leadership.update_timers()
         elif self._receives_heartbeats():
             self._no_heartbeats_since = None
             self._stop_election_timer()
         else:
             if self._no_heartbeats_since is None:
-                self._no_heartbeats_since = self.around.clock.now
+                self._no_heartbeats_since = self.runtime.clock.now
             if self.election_timer is None:
                 self._start_election_timer()
 
-    def stop_clocks(self) -> None:
+    def stop_timers(self) -> None:
         """Stop all timers, because a paused process gets no ticks."""
         self._stop_election_timer()
         if self.leadership is not None:
-            self.leadership.stop_clock()
+            self.leadership.stop_quorum_timer()
 
     def _receives_heartbeats(self) -> bool:
         if self.role is not Role.FOLLOWER or not self.leader:
             return False
-        leader = self.around.peer(self.leader)
+        leader = self.runtime.peer(self.leader)
         return (
             leader is not None
             and leader.role is Role.LEADER
             and leader.term == self.term
-            and self.around.hears(self.leader)
+            and self.runtime.hears(self.leader)
         )
 
     def _start_election_timer(self) -> None:
         if self.id not in self.state.voters:
             return  # Learners and non-members never campaign.
-        runtime, timing = self.around, self.timing
+        runtime, timing = self.runtime, self.timing
         if self._first_election_timeout is not None:
             wait, self._first_election_timeout = self._first_election_timeout, None
         else:
@@ -130,7 +130,7 @@ class Raft:
     def _on_election_timeout(self) -> None:
         self.election_timer = None
         self.campaign()
-        self.review()
+        self.update_timers()
 
     # Elections
 
@@ -148,7 +148,7 @@ class Raft:
         self.leader = 0
         self._votes = {self.id: True}
         self._restart_election_timer()
-        self.around.changed()
+        self.runtime.on_role_changed()
         if quorum(len(self.state.voters)) == 1:
             self._become_candidate(transfer=False)
         else:
@@ -161,7 +161,7 @@ class Raft:
         self.vote = self.id
         self._votes = {}
         self._restart_election_timer()
-        self.around.changed()
+        self.runtime.on_role_changed()
         term = self.term
 
         def vote_is_durable() -> None:
@@ -170,13 +170,13 @@ class Raft:
                 self._ask_for_votes(term, pre=False, transfer=transfer)
                 self._count_votes()
 
-        self.around.save(vote_is_durable)
+        self.runtime.save(vote_is_durable)
 
     def _ask_for_votes(self, term: int, *, pre: bool, transfer: bool) -> None:
         log = self.log
         for voter in self.state.voters:
             if voter != self.id:
-                self.around.send(
+                self.runtime.send(
                     voter, Raft.on_vote_request, term, log.last_index, log.last_term, pre, transfer
                 )
 
@@ -186,7 +186,7 @@ class Raft:
         """Grant, refuse or ignore a (pre-)vote."""
         if term < self.term:
             if pre:
-                self.around.send(sender, Raft.on_vote_reply, self.term, False, pre)
+                self.runtime.send(sender, Raft.on_vote_reply, self.term, False, pre)
             return
         if term > self.term:
             if not transfer and self._in_lease():
@@ -200,10 +200,10 @@ class Raft:
         )
         up_to_date = (last_term, last_index) >= (self.log.last_term, self.log.last_index)
         if not (can_vote and up_to_date):
-            self.around.send(sender, Raft.on_vote_reply, self.term, False, pre)
+            self.runtime.send(sender, Raft.on_vote_reply, self.term, False, pre)
         elif pre:
             # A granted pre-vote carries the future term, and a rejection the voter's own.
-            self.around.send(sender, Raft.on_vote_reply, term, True, pre)
+            self.runtime.send(sender, Raft.on_vote_reply, term, True, pre)
         else:
             self._grant_vote(sender)
 
@@ -215,9 +215,9 @@ class Raft:
 
         def vote_is_durable() -> None:
             if self.term == term:
-                self.around.send(candidate, Raft.on_vote_reply, term, True, False)
+                self.runtime.send(candidate, Raft.on_vote_reply, term, True, False)
 
-        self.around.save(vote_is_durable)
+        self.runtime.save(vote_is_durable)
 
     def _in_lease(self) -> bool:
         """Return whether a leader was heard within an election timeout (CheckQuorum's lease)."""
@@ -226,7 +226,7 @@ class Raft:
         if not self.leader:
             return False
         since = self._no_heartbeats_since
-        return since is None or self.around.clock.now - since < self.timing.election
+        return since is None or self.runtime.clock.now - since < self.timing.election
 
     def on_vote_reply(self, sender: int, term: int, granted: bool, pre: bool) -> None:
         """Count a (pre-)vote."""
@@ -258,9 +258,9 @@ class Raft:
         self._stop_election_timer()
         self._no_heartbeats_since = None
         self.leadership = Leadership(self)
-        self.around.elected()
+        self.runtime.on_elected()
         self.leadership.append(Kind.NOOP, None, 0)
-        self.around.changed()
+        self.runtime.on_role_changed()
 
     def become_follower(self, term: int, leader: int) -> None:
         """Follow `leader` in `term`.  `leader` is 0 if none is known yet."""
@@ -268,12 +268,12 @@ class Raft:
             self.term = term
             self.vote = 0
         if self.leadership is not None:
-            self.leadership.end()
+            self.leadership.step_down()
             self.leadership = None
         self.role = Role.FOLLOWER
         self.leader = leader
         self._stop_election_timer()
-        self.around.changed()
+        self.runtime.on_role_changed()
 
     # The log, as a follower
 
@@ -294,11 +294,11 @@ class Raft:
             self._acknowledge(sender, self.commit)
         elif log.term_at(previous) != previous_term:
             hint = min(previous - 1, log.last_index)
-            self.around.send(sender, Raft.on_append_reply, self.term, False, hint)
+            self.runtime.send(sender, Raft.on_append_reply, self.term, False, hint)
         else:
             log.accept(previous, entries, self.commit)
             last = previous + len(entries)
-            self.advance(min(commit, last))
+            self.commit_to(min(commit, last))
             self._acknowledge(sender, last)
 
     def on_snapshot(self, sender: int, term: int, index: int, index_term: int, base: State) -> None:
@@ -309,19 +309,19 @@ class Raft:
             self.log.install(index, index_term, base)
             self.commit = index
             self.state = base.copy()
-            self.around.snapshot_installed()
+            self.runtime.on_snapshot_installed()
         self._acknowledge(sender, self.commit)
 
     def on_commit(self, sender: int, term: int, commit: int) -> None:
         """Handle the commit index that a heartbeat would carry."""
         if self._follow(sender, term):
-            self.advance(commit)
+            self.commit_to(commit)
 
     def _follow(self, leader: int, term: int) -> bool:
         """Follow the sender of a leader's message.  Return False if its term is stale."""
         if term < self.term:
             # CheckQuorum: send the stale leader our term, or this member could never rejoin.
-            self.around.send(leader, Raft.on_append_reply, self.term, False, 0)
+            self.runtime.send(leader, Raft.on_append_reply, self.term, False, 0)
             return False
         if term > self.term or self.role is not Role.FOLLOWER or self.leader != leader:
             self.become_follower(term, leader)
@@ -333,16 +333,16 @@ class Raft:
 
         def entries_are_durable() -> None:
             if self.term == term:
-                self.around.send(leader, Raft.on_append_reply, term, True, index)
+                self.runtime.send(leader, Raft.on_append_reply, term, True, index)
 
-        self.around.save(entries_are_durable)
+        self.runtime.save(entries_are_durable)
 
-    def advance(self, commit: int) -> None:
+    def commit_to(self, commit: int) -> None:
         """Commit and apply up to `commit`."""
         if commit <= self.commit:
             return
         if commit > self.log.last_index:
-            self.around.panic(
+            self.runtime.panic(
                 f"tocommit({commit}) is out of range [lastIndex({self.log.last_index})]. "
                 "Was the raft log corrupted, truncated, or lost?"
             )
@@ -353,7 +353,7 @@ class Raft:
             index = state.applied + 1
             entry = log.entry(index)
             result = state.apply(index, entry)
-            self.around.applied(index, entry, result)
+            self.runtime.on_applied(index, entry, result)
 
     # Addressed to a leader
 
@@ -364,7 +364,7 @@ class Raft:
         elif self.leadership is not None and term == self.term:
             self.leadership.on_append_reply(sender, accepted, index)
 
-    def on_time_out_now(self, _sender: int, term: int) -> None:
+    def on_timeout_now(self, _sender: int, term: int) -> None:
         """Handle MsgTimeoutNow: campaign at once, because leadership is being transferred."""
         if term == self.term:
             self.campaign(transfer=True)
@@ -375,7 +375,7 @@ class Raft:
             self.leadership.propose(kind, data, request)
             return True
         if self.leader:
-            self.around.send(self.leader, Raft.on_proposal, kind, data, request)
+            self.runtime.send(self.leader, Raft.on_proposal, kind, data, request)
             return True
         return False
 
@@ -388,7 +388,7 @@ class Raft:
         if self.leadership is not None:
             self.leadership.read_index(lambda index: callback(request, index))
         elif self.leader:
-            self.around.send(self.leader, Raft.on_read_index, request, callback)
+            self.runtime.send(self.leader, Raft.on_read_index, request, callback)
 
     def on_read_index(
         self, sender: int, request: int, callback: Callable[[int, int], None]
@@ -396,7 +396,7 @@ class Raft:
         """Handle a follower's MsgReadIndex.  Only a leader replies."""
 
         def answer(index: int) -> None:
-            self.around.send(sender, Raft.on_read_reply, request, index, callback)
+            self.runtime.send(sender, Raft.on_read_reply, request, index, callback)
 
         if self.leadership is not None:
             self.leadership.read_index(answer)

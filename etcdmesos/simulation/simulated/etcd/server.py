@@ -101,7 +101,7 @@ class Server:
             "healthy": self._health_page,
         }
 
-    def at(self, url: str) -> Listener:
+    def listener_at(self, url: str) -> Listener:
         """Return the listener for the process's client URL or peer URL."""
         return self if url == self._process.options.client_url else self._peer_port
 
@@ -110,7 +110,7 @@ class Server:
     def receive(self, request: Request, exchange: Exchange) -> None:
         """Receive a client's request, and handle it as soon as the process runs."""
         self._open_exchanges[exchange] = None
-        self._process.do(self._accept, (request, exchange))
+        self._process.run_or_defer(self._accept, (request, exchange))
 
     def _accept(self, request: Request, exchange: Exchange) -> None:
         # A client that hung up while the process was paused may be served nevertheless.
@@ -121,7 +121,7 @@ class Server:
         else:
             self._dispatch(request, exchange)
 
-    def serve(self) -> None:
+    def serve_waiting_requests(self) -> None:
         """Serve the requests that arrived before this member was ready."""
         early, self._requests_before_ready = self._requests_before_ready, []
         for request, exchange in early:
@@ -155,14 +155,14 @@ class Server:
                 self._process.options.peers_have_certificates and not request.certificate
             )
             reachable = not (peer_url_closed and request.call in _PEER_URL_CALLS)
-            return reachable and self._process.world.tells_everybody
-        needs_login = self._process.world.version_of(self._process).guards_its_status
+            return reachable and self._process.world.serves_pages_without_login
+        needs_login = self._process.world.version_of(self._process).status_needs_login
         return request.call in _OPEN_CALLS_IN_OLD_VERSIONS and not needs_login
 
     def _deny_access(self, request: Request, exchange: Exchange) -> None:
         if request.call == "get" and not request.arguments[1]:
             # A linearizable read checks the user only after it has its read index.
-            self.read(exchange, lambda: members.NO_USER)
+            self.linearizable_read(exchange, lambda: members.NO_USER)
         else:
             self.answer(exchange, members.NO_USER)
 
@@ -176,7 +176,7 @@ class Server:
         """Close the ports and reset all open connections, because the process has exited."""
         network, options = self._process.world.network, self._process.options
         for url in (options.peer_url, options.client_url):
-            network.unlisten(*address_of(url), self.at(url))
+            network.unlisten(*address_of(url), self.listener_at(url))
         for exchange in self._open_exchanges:
             exchange.reset()
         self._open_exchanges.clear()
@@ -188,7 +188,7 @@ class Server:
         if not self._process.raft.propose(kind, data, request):
             self._blocked.append(_BlockedProposal(kind, data, request, deadline))
 
-    def propose_for(
+    def propose_and_answer(
         self,
         exchange: Exchange,
         kind: Kind,
@@ -197,11 +197,11 @@ class Server:
     ) -> None:
         """Propose an entry, and answer with `to_response(result)` once it is applied here."""
         deadline = min(exchange.deadline, self._process.clock.now + REQUEST_SECONDS)
-        self.propose_and(
+        self.propose_with_callback(
             kind, data, lambda result: self.answer(exchange, to_response(result)), deadline=deadline
         )
 
-    def propose_and(
+    def propose_with_callback(
         self,
         kind: Kind,
         data: Any,
@@ -210,7 +210,7 @@ class Server:
         deadline: float | None = None,
     ) -> None:
         """Propose an entry, and call `callback(result)` once it is applied here."""
-        request = self._process.world.next_request()
+        request = self._process.world.next_request_id()
         self._waiters[request] = callback
         if deadline is None:
             deadline = self._process.clock.now + REQUEST_SECONDS
@@ -220,7 +220,7 @@ class Server:
         """Handle a promotion that a follower has forwarded."""
         self._reconfiguration.promote_for_peer(learner_id, callback)
 
-    def applied(self, entry: Entry, result: Any) -> None:
+    def on_applied(self, entry: Entry, result: Any) -> None:
         """Answer the proposal and the reads that were waiting for `entry` to be applied."""
         disk = self._process.host.disk
         if entry.kind is Kind.PUT and disk.delay >= _STATUS_SECONDS and not self._committing:
@@ -239,9 +239,9 @@ class Server:
                 else:
                     self._reads_awaiting_apply.append((index, callback))
 
-    def read(self, exchange: Exchange, get_response: Callable[[], Any]) -> None:
+    def linearizable_read(self, exchange: Exchange, get_response: Callable[[], Any]) -> None:
         """Answer with `get_response()` once this member has applied the current read index."""
-        request = self._process.world.next_request()
+        request = self._process.world.next_request_id()
 
         def ready(refusal: Any) -> None:
             self.answer(exchange, refusal if refusal is not None else get_response())
@@ -259,7 +259,7 @@ class Server:
         else:
             self._reads_awaiting_apply.append((index, finish_read))
 
-    def leader_changed(self) -> None:
+    def check_leader_change(self) -> None:
         """Check whether raft has a new leader, and if so deal with the waiting requests."""
         leader = self._process.raft.leader
         if leader == self._leader:
@@ -329,21 +329,21 @@ class Server:
     def _health_page(self, exchange: Exchange) -> None:
         """Serve /health, which fails if an alarm is active and needs a quorum."""
         alarms = self._process.raft.state.alarms
-        self.read(exchange, lambda: members.UNWELL if alarms else None)
+        self.linearizable_read(exchange, lambda: members.HEALTH_CHECK_FAILED if alarms else None)
 
     def _put(self, exchange: Exchange, key: str, size: int) -> None:
         state = self._process.raft.state
         if state.db_size + size > self._process.options.quota_bytes:
             alarm = ("activate", self._process.member_id, NOSPACE)
-            self.propose_for(exchange, Kind.ALARM, alarm, lambda _: members.NO_SPACE)
+            self.propose_and_answer(exchange, Kind.ALARM, alarm, lambda _: members.NO_SPACE)
         else:
-            self.propose_for(exchange, Kind.PUT, (key, size))
+            self.propose_and_answer(exchange, Kind.PUT, (key, size))
 
     def _get(self, exchange: Exchange, key: str, serializable: bool) -> None:
         if serializable:
             self.answer(exchange, self._revision_of(key))
         else:
-            self.read(exchange, lambda: self._revision_of(key))
+            self.linearizable_read(exchange, lambda: self._revision_of(key))
 
     def _revision_of(self, key: str) -> int:
         """Return the revision of `key`, or 0.
@@ -353,14 +353,14 @@ class Server:
         return self._process.raft.state.keys.get(key, 0)
 
     def _revoke_unknown_lease(self, exchange: Exchange) -> None:
-        self.propose_for(exchange, Kind.REVOKE, None)
+        self.propose_and_answer(exchange, Kind.REVOKE, None)
 
     def _list_members(self, exchange: Exchange, linearizable: bool) -> None:
         if (
             linearizable
             and self._process.world.version_of(self._process).lists_members_linearizably
         ):
-            self.read(exchange, self._cluster_id_and_members)
+            self.linearizable_read(exchange, self._cluster_id_and_members)
         else:
             self.answer(exchange, self._cluster_id_and_members())
 
@@ -394,7 +394,7 @@ class Server:
         elif transferee == process.member_id:
             self.answer(exchange, None)
         else:
-            raft.leadership.hand_over(transferee)
+            raft.leadership.transfer_to(transferee)
             self._wait_for_leader(exchange, transferee, process.clock.now + REQUEST_SECONDS)
 
     def _wait_for_leader(
@@ -412,16 +412,16 @@ class Server:
         return process.after(interval, self._wait_for_leader, exchange, transferee, deadline)
 
     def _set_auth_enabled(self, exchange: Exchange, on: bool) -> None:
-        self.propose_for(exchange, Kind.USERS, on)
+        self.propose_and_answer(exchange, Kind.USERS, on)
 
     def _alarms(self, exchange: Exchange) -> None:
-        self.propose_for(exchange, Kind.ALARM, ("list", 0, ""))
+        self.propose_and_answer(exchange, Kind.ALARM, ("list", 0, ""))
 
     def _arm(self, exchange: Exchange, member: int, alarm: str) -> None:
-        self.propose_for(exchange, Kind.ALARM, ("activate", member, alarm))
+        self.propose_and_answer(exchange, Kind.ALARM, ("activate", member, alarm))
 
     def _disarm(self, exchange: Exchange, member: int, alarm: str) -> None:
-        self.propose_for(exchange, Kind.ALARM, ("deactivate", member, alarm))
+        self.propose_and_answer(exchange, Kind.ALARM, ("deactivate", member, alarm))
 
     def raise_alarm(self, alarm: str, named: int | None = None) -> None:
         """Propose an alarm, as etcd's own checks would.  By default it names this member."""

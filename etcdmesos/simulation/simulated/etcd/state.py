@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from etcdmesos.simulation.simulated.etcd import members as refusals
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
-from etcdmesos.simulation.simulated.etcd.members import Member, Refusal, refusal_of_add
+from etcdmesos.simulation.simulated.etcd.members import Member, Refusal, validate_add
 
 __all__ = ["CORRUPT", "NOSPACE", "Flip", "State"]
 
@@ -106,7 +106,7 @@ class State:
         newer = itertools.takewhile(lambda item: item[1] > revision, reversed(self.keys.items()))
         return dict(sorted((mod_revision, key) for key, mod_revision in newer))
 
-    def moved_to(self, revision: int, written: dict[int, str]) -> State:
+    def at_revision(self, revision: int, written: dict[int, str]) -> State:
         """Return a copy rewound to `revision`, or advanced to it with the keys in `written`."""
         moved = self.copy()
         moved.keys = {
@@ -117,7 +117,7 @@ class State:
         moved.revision = revision
         return moved
 
-    def suffer(self, flip: Flip) -> None:
+    def corrupt(self, flip: Flip) -> None:
         """Record a corruption.  A lost write, which must be the last one, is undone."""
         self.flips |= {flip}
         if flip.lost and flip.key in self.keys:
@@ -158,13 +158,13 @@ class State:
             self.compacted = self.revision
             return None
         result = self._change_members(kind, entry.data)
-        self._count()
+        self._update_voters_and_learners()
         return result
 
     def set_members(self, members: dict[int, Member]) -> None:
         """Set the initial member list, as a bootstrap or a restore does."""
         self.members = dict(members)
-        self._count()
+        self._update_voters_and_learners()
 
     def put_ahead(self, index: int, key: str, size: int) -> None:
         """Apply a put that the backend already holds, although raft has not applied its entry."""
@@ -216,7 +216,7 @@ class State:
     def _change_members(self, kind: Kind, data: Any) -> tuple[Member, ...] | Refusal:
         """Apply an add, a removal or a promotion.  Return the new member list, or the error."""
         if kind is Kind.ADD:
-            refusal = refusal_of_add(tuple(self.members.values()), self.removed, data)
+            refusal = validate_add(tuple(self.members.values()), self.removed, data)
             if refusal is not None:
                 return refusal
             self.members[data.id] = data
@@ -235,7 +235,7 @@ class State:
             )
         return self.list()
 
-    def _count(self) -> None:
+    def _update_voters_and_learners(self) -> None:
         ids = sorted(self.members)
         self.voters = tuple(member_id for member_id in ids if not self.members[member_id].learner)
         self.learners = tuple(member_id for member_id in ids if self.members[member_id].learner)

@@ -31,8 +31,8 @@ from etcdmesos.simulation.simulated.etcd.members import (
 )
 from etcdmesos.simulation.simulated.etcd.options import EtcdOptions, Version
 from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
+from etcdmesos.simulation.simulated.etcd.runtime import reachable
 from etcdmesos.simulation.simulated.etcd.server import Request
-from etcdmesos.simulation.simulated.etcd.surroundings import reachable
 
 __all__ = ["Alarm", "EtcdClient", "EtcdWorld"]
 
@@ -55,7 +55,7 @@ class EtcdWorld:
         self.on_applied: Callable[[EtcdProcess, int, Entry], None] | None = None
         self.on_event: Callable[[EtcdProcess, str], None] | None = None
         """The callback that traces starts, elections, exits and similar events."""
-        self.tells_everybody = True
+        self.serves_pages_without_login = True
         """Whether the HTTP status pages respond without a login while auth is enabled."""
         self._requests = 0
         self._epochs = 0
@@ -79,7 +79,7 @@ class EtcdWorld:
         self._versions[process] = Version(version)
         self.processes.append(process)
         host.processes.append(process)
-        self.tell(process, "started")
+        self.report_event(process, "started")
         Boot(process).begin()
         return process
 
@@ -90,21 +90,21 @@ class EtcdWorld:
     def version_of(self, process: EtcdProcess) -> Version:
         return self._versions[process]
 
-    def next_request(self) -> int:
+    def next_request_id(self) -> int:
         """Return a request ID that is unique in this simulation."""
         self._requests += 1
         return self._requests
 
-    def tell(self, process: EtcdProcess, event: str) -> None:
+    def report_event(self, process: EtcdProcess, event: str) -> None:
         """Pass an event to `on_event`, if that is set."""
         if self.on_event is not None:
             self.on_event(process, event)
 
-    def ended(self, process: EtcdProcess) -> None:
+    def remove_exited(self, process: EtcdProcess) -> None:
         """Forget a process that has exited, and drop its links.  Only `EtcdProcess` calls this."""
         self.processes.remove(process)
         process.host.processes.remove(process)
-        self.tell(process, f"ended with {process.status}: {process.log[-1]}")
+        self.report_event(process, f"ended with {process.status}: {process.log[-1]}")
         self.relink()
 
     def at_peer_url(self, url: str) -> EtcdProcess | None:
@@ -134,20 +134,20 @@ class EtcdWorld:
         self._epochs += 1
         for process, linked in zip(running, peers_by_process, strict=True):
             process.links.update(linked, self._epochs)
-        self.review()
+        self.update_timers()
 
     def _reject_if_removed(self, process: EtcdProcess, peer: EtcdProcess) -> bool:
         """Return whether `process` knows that `peer` was removed, and if so make `peer` exit."""
         if peer.member_id not in process.removed_peers():
             return False
-        peer.leave(0.01 + 0.1 * self.random.random())
+        peer.exit_after_removal(0.01 + 0.1 * self.random.random())
         return True
 
-    def review(self) -> None:
+    def update_timers(self) -> None:
         """Update the timers of every running raft node, after a role or a link has changed."""
         for process in self.processes:
             if process.serving_peers and not process.paused:
-                process.raft.review()
+                process.raft.update_timers()
 
     def check(self) -> None:
         """Raise ImpossibleWorld if this world could not exist."""
@@ -255,7 +255,7 @@ class EtcdClient:
         on_result = self._with_access_fallback(done, list_without_login)
         self._call(url, Request("list_members", (linearizable,)), on_result, parse)
 
-    def switch_users(self, url: str, on: bool, done: Done[None]) -> None:
+    def set_auth_enabled(self, url: str, on: bool, done: Done[None]) -> None:
         """Enable or disable authentication, like `etcdctl auth`."""
         self._call(url, Request("switch_users", (on,)), done)
 

@@ -52,7 +52,7 @@ __all__ = ["AskPeers", "ExecutorHost", "ExecutorHosts"]
 RECORD_FILE = "executor.json"
 ON_VOLUME = ("data", "aside", "reseed")
 """The folders of a sandbox that are on the persistent volume, if there is one."""
-PROBE_WITHIN = 2.0
+PROBE_TIMEOUT = 2.0
 _PREPARE_SECONDS = (0.01, 0.05)
 """The range of the time that `etcd --version` takes."""
 _FORK_SECONDS = 0.002
@@ -144,7 +144,7 @@ class _EtcdPort:
         if self._closed:
             return
         disk = self._host.disk
-        target = disk.real(self._path(command.data_directory))
+        target = disk.resolve(self._path(command.data_directory))
         existing = disk.read(target)
         own_data = command.own_data
         source = find_data(disk, own_data, command.data_directory) if own_data is not None else ""
@@ -172,7 +172,7 @@ class _EtcdPort:
             disk.rename(source, target)
             disk.taken_over.add(source)
             if self._hosts.watcher is not None:
-                self._hosts.watcher.moved(self._host, source, target)
+                self._hosts.watcher.on_data_moved(self._host, source, target)
             self._post(EtcdPrepared(version=self._hosts.version))
         else:
             self._post(DataMissing(reason=f"there is none in {own_data.sandbox}"))
@@ -280,7 +280,7 @@ class _ProbePort:
         self._etcd = hosts.etcd
         self._host = container.host
         self._post = post
-        self._client = EtcdClient(hosts.etcd.network, container.host.name, PROBE_WITHIN)
+        self._client = EtcdClient(hosts.etcd.network, container.host.name, PROBE_TIMEOUT)
 
     def submit(self, command: Command, /) -> None:
         """Start the request."""
@@ -304,7 +304,7 @@ class _ProbePort:
     def _ask_peers(self, command: AskPeers) -> None:
         peers = (self._etcd.at_peer_url(url) for url in command.peer_urls)
         lists = [
-            [hexadecimal(member.id) for member in peer.listed()]
+            [hexadecimal(member.id) for member in peer.local_members()]
             for peer in peers
             if peer is not None and self._etcd.network.connected(self._host.name, peer.host.name)
         ]
@@ -437,7 +437,7 @@ class ExecutorHosts:
                 host.disk.delete(path)
         host.disk.orphan(sandbox)
         if self.watcher is not None:
-            self.watcher.collected(host, sandbox)
+            self.watcher.on_sandbox_deleted(host, sandbox)
 
     def collect_finished(self, host: Host) -> None:
         """Delete the sandboxes of all exited executors on `host`."""

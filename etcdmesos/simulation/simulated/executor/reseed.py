@@ -57,8 +57,8 @@ if TYPE_CHECKING:
 
 __all__ = ["ReseedPort", "Watcher"]
 
-STATUS_WITHIN = 2.0
-SNAPSHOT_WITHIN = 20.0
+STATUS_TIMEOUT = 2.0
+SNAPSHOT_TIMEOUT = 20.0
 _READ_SECONDS = (0.005, 0.05)
 _COPY_SECONDS = (0.2, 1.5)
 """The range of the time that it takes to copy a data directory and run etcd on the copy."""
@@ -71,27 +71,27 @@ _BYTES_PER_KEY = 100
 class Watcher(Protocol):
     """An observer of the changes to data directories, which are named by their paths on a host."""
 
-    def moved(self, host: Host, source: str, target: str) -> None:
+    def on_data_moved(self, host: Host, source: str, target: str) -> None:
         """Record that a data directory was renamed."""
         ...
 
-    def removed(self, host: Host, path: str) -> None:
+    def on_data_removed(self, host: Host, path: str) -> None:
         """Record that the file or directory at `path` is about to be removed."""
         ...
 
-    def collected(self, host: Host, sandbox: str) -> None:
+    def on_sandbox_deleted(self, host: Host, sandbox: str) -> None:
         """Record that an agent has deleted a sandbox."""
         ...
 
-    def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
+    def on_snapshot_restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
         """Record that a snapshot has replaced a member's data.  `path` starts with "host:"."""
         ...
 
-    def copy_failed(self, host: Host, path: str) -> None:
+    def on_copy_failed(self, host: Host, path: str) -> None:
         """Record that a fault kept the data directory at `path` from being copied."""
         ...
 
-    def forced(self, host: Host, path: str, *, own: bool) -> None:
+    def on_cluster_forced(self, host: Host, path: str, *, own: bool) -> None:
         """Record a `--force-new-cluster`.  `own` means on the member's data and not on a copy."""
         ...
 
@@ -121,8 +121,8 @@ class ReseedPort:
         self._watcher = hosts.watcher
         self._storage = hosts.storage
         self._post = post
-        self.client = EtcdClient(host.network, host.name, STATUS_WITHIN)
-        self.streams = EtcdClient(host.network, host.name, SNAPSHOT_WITHIN)
+        self.client = EtcdClient(host.network, host.name, STATUS_TIMEOUT)
+        self.snapshot_client = EtcdClient(host.network, host.name, SNAPSHOT_TIMEOUT)
         self._closed = False
         self._cancelled = False
         self._jobs: list[tuple[Command, Iterator[float]]] = []
@@ -136,35 +136,35 @@ class ReseedPort:
             case ReadCopy():
                 self._host.disk.clock.call_after(_READ_SECONDS[0], self._read_copy, command)
             case ReadLog():
-                self._work(command, self._read_log(command))
+                self._enqueue(command, self._read_log(command))
             case RunCopy():
-                self._work(command, self._run_copy(command))
+                self._enqueue(command, self._run_copy(command))
             case FetchSnapshot():
-                self._work(command, self._fetch(command))
+                self._enqueue(command, self._fetch(command))
             case WriteExtended():
-                self._work(command, self._extend(command))
+                self._enqueue(command, self._extend(command))
             case RestoreSeed():
-                self._work(command, self._restore(command))
+                self._enqueue(command, self._restore(command))
             case PutBack():
-                self._work(command, self._put_back(command))
+                self._enqueue(command, self._put_back(command))
             case RemoveKept():
-                self._work(command, self._remove_kept(command))
+                self._enqueue(command, self._remove_kept(command))
             case CancelWork():
                 self._cancelled = True
-                self.tell(CommandDone(command=command))
+                self.post(CommandDone(command=command))
 
     def close(self) -> None:
         """Stop all jobs, because the executor exits."""
         self._closed = True
 
-    def tell(self, event: Event) -> None:
+    def post(self, event: Event) -> None:
         """Post an event, unless the process has ended."""
         if not self._closed:
             self._post(event)
 
     # The job queue
 
-    def _work(self, command: Command, job: Iterator[float]) -> None:
+    def _enqueue(self, command: Command, job: Iterator[float]) -> None:
         self._cancelled = False
         self._jobs.append((command, job))
         if len(self._jobs) == 1:
@@ -181,8 +181,8 @@ class ReseedPort:
             self._start_next_job()
         except OfflineFailure as failure:
             if isinstance(command, RunCopy) and not self._cancelled and self._watcher is not None:
-                self._watcher.copy_failed(self._host, self._path(command.data_directory))
-            self.tell(CommandFailed(command=command, reason=str(failure)))
+                self._watcher.on_copy_failed(self._host, self._path(command.data_directory))
+            self.post(CommandFailed(command=command, reason=str(failure)))
             self._start_next_job()
         else:
             self._host.disk.clock.call_after(seconds, self._advance_job)
@@ -202,7 +202,7 @@ class ReseedPort:
     # The disk
 
     def _path(self, relative_path: str) -> str:
-        return self._host.disk.real(f"{self._sandbox}/{relative_path}")
+        return self._host.disk.resolve(f"{self._sandbox}/{relative_path}")
 
     def _data_directory(self, relative_path: str) -> DataDirectory:
         directory = self._host.disk.read(self._path(relative_path))
@@ -210,7 +210,7 @@ class ReseedPort:
             raise OfflineFailure(f"there is no {relative_path}")
         return directory
 
-    def keep(self, path: str, snapshot: Snapshot, applied_index: int) -> SavedSnapshot:
+    def write_snapshot(self, path: str, snapshot: Snapshot, applied_index: int) -> SavedSnapshot:
         """Write a snapshot file, replacing any earlier one.  Raises OfflineFailure."""
         if self._host.disk.full:
             raise OfflineFailure("no space left on device")
@@ -229,13 +229,13 @@ class ReseedPort:
         directory = self._host.disk.read(self._path(target))
         empty = isinstance(directory, DataDirectory) and directory.empty
         if self._watcher is not None and not empty:
-            self._watcher.moved(self._host, self._path(source), self._path(target))
+            self._watcher.on_data_moved(self._host, self._path(source), self._path(target))
 
     def _read_copy(self, command: ReadCopy) -> None:
         """Post the cluster ID, revision and members in the data directory's backend, if any."""
         data = self._host.disk.read(self._path(command.data_directory))
         if not isinstance(data, DataDirectory) or data.empty or data.damaged:
-            self.tell(CopyRead())
+            self.post(CopyRead())
             return
         backend = data.backend()
         cluster_id = hexadecimal(data.cluster_id)
@@ -243,7 +243,7 @@ class ReseedPort:
         etcd = data.holder
         state = etcd.raft.state if isinstance(etcd, EtcdProcess) and etcd.serving_peers else backend
         members = tuple(map(listed_member, state.list()))
-        self.tell(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
+        self.post(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
         yield self._draw_duration(_READ_SECONDS)
@@ -259,7 +259,7 @@ class ReseedPort:
             cluster_id=hexadecimal(data.cluster_id),
             member_id=hexadecimal(data.member_id),
         )
-        self.tell(LogRead(end=end))
+        self.post(LogRead(end=end))
 
     def _run_copy(self, command: RunCopy) -> Iterator[float]:
         """Run `--force-new-cluster` on a copy of the member's data, and save a snapshot of it."""
@@ -273,12 +273,14 @@ class ReseedPort:
         if copy.damaged or copy.empty:
             raise OfflineFailure("the copy's etcd ended: the database cannot be read")
         if self._watcher is not None:
-            self._watcher.forced(self._host, self._path(command.data_directory), own=in_place)
+            self._watcher.on_cluster_forced(
+                self._host, self._path(command.data_directory), own=in_place
+            )
         copy.commit_up_to(command.applied_index)
         copy.force_new_cluster()
         snapshot = Snapshot(copy.state(), copy.member_id, copy.cluster_id)
-        saved = self.keep(command.path, snapshot, command.applied_index)
-        self.tell(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
+        saved = self.write_snapshot(command.path, snapshot, command.applied_index)
+        self.post(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _fetch(self, command: FetchSnapshot) -> Iterator[float]:
         yield self._draw_duration(_READ_SECONDS)
@@ -286,9 +288,9 @@ class ReseedPort:
         snapshot = yield from download(
             command, self._storage, self._host.name, self._raise_if_cancelled
         )
-        kept = self.keep(command.path, snapshot, 0)
+        kept = self.write_snapshot(command.path, snapshot, 0)
         saved = evolve(kept, size=command.size, revision=command.revision)
-        self.tell(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
+        self.post(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _extend(self, command: WriteExtended) -> Iterator[float]:
         """Download change log revisions, and save the member's snapshot extended by them."""
@@ -307,10 +309,10 @@ class ReseedPort:
         state = snapshot.state
         if any(state.keys.get(key) != revision for revision, key in written.items()):
             # The change log overrides the snapshot's writes above its committed revision.
-            state = state.moved_to(committed, {}).moved_to(order.revision, written)
+            state = state.at_revision(committed, {}).at_revision(order.revision, written)
         extended = evolve(snapshot, state=state)
-        saved = self.keep(command.path, extended, command.snapshot.applied_index)
-        self.tell(SnapshotExtended(snapshot=saved))
+        saved = self.write_snapshot(command.path, extended, command.snapshot.applied_index)
+        self.post(SnapshotExtended(snapshot=saved))
 
     def _restore(self, command: RestoreSeed) -> Iterator[float]:
         """Set the member's data aside, and restore the snapshot as a cluster of one member."""
@@ -344,8 +346,8 @@ class ReseedPort:
         disk.write(self._path(command.data_directory), restored)
         if self._watcher is not None:
             where = f"{self._host.name}:{self._path(command.data_directory)}"
-            self._watcher.restored(where, command, snapshot)
-        self.tell(SeedRestored(generation=command.generation))
+            self._watcher.on_snapshot_restored(where, command, snapshot)
+        self.post(SeedRestored(generation=command.generation))
 
     def _put_back(self, command: PutBack) -> Iterator[float]:
         """Undo a seed: move its data away, and move the data that was set aside back."""
@@ -356,17 +358,17 @@ class ReseedPort:
                 self._move(command.data_directory, command.failed)
             self._move(command.aside, command.data_directory)
         self._remove(command.remove)
-        self.tell(CommandDone(command=command))
+        self.post(CommandDone(command=command))
 
     def _remove_kept(self, command: RemoveKept) -> Iterator[float]:
         yield self._draw_duration(_RENAME_SECONDS)
         self._remove(command.paths)
-        self.tell(CommandDone(command=command))
+        self.post(CommandDone(command=command))
 
     def _remove(self, paths: Iterable[str]) -> None:
         for path in paths:
             if self._watcher is not None:
-                self._watcher.removed(self._host, self._path(path))
+                self._watcher.on_data_removed(self._host, self._path(path))
             self._host.disk.delete(self._path(path))
 
 
@@ -388,7 +390,7 @@ class _SnapshotSave:
 
         def answered(answer: Any) -> None:
             if isinstance(answer, GatewayError):
-                self._port.tell(CommandFailed(command=self._command, reason=str(answer)))
+                self._port.post(CommandFailed(command=self._command, reason=str(answer)))
             else:
                 on_success(answer)
 
@@ -398,7 +400,9 @@ class _SnapshotSave:
         self._first_status = health
         url = self._command.client_url
         user = bool(self._command.user_token)
-        evolve(self._port.streams, user=user).snapshot(url, self._or_fail(self._on_snapshot))
+        evolve(self._port.snapshot_client, user=user).snapshot(
+            url, self._or_fail(self._on_snapshot)
+        )
 
     def _on_snapshot(self, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
@@ -411,12 +415,12 @@ class _SnapshotSave:
         assert self._snapshot is not None
         if (before.revision, before.applied_index) != (health.revision, health.applied_index):
             reason = "the member took in more while the snapshot was taken"
-            self._port.tell(CommandFailed(command=command, reason=reason))
+            self._port.post(CommandFailed(command=command, reason=reason))
             return
         try:
-            saved = self._port.keep(command.path, self._snapshot, before.applied_index)
+            saved = self._port.write_snapshot(command.path, self._snapshot, before.applied_index)
         except OfflineFailure as failure:
-            self._port.tell(CommandFailed(command=command, reason=str(failure)))
+            self._port.post(CommandFailed(command=command, reason=str(failure)))
             return
         generation = command.generation
-        self._port.tell(SnapshotSaved(generation=generation, of_copy=False, snapshot=saved))
+        self._port.post(SnapshotSaved(generation=generation, of_copy=False, snapshot=saved))

@@ -14,14 +14,14 @@ from etcdmesos.local_mesos.calls import Refused, validate_executor_call
 from etcdmesos.local_mesos.model import agent, tasks
 from etcdmesos.local_mesos.model.messages import ExitedExecutor
 from etcdmesos.local_mesos.model.process import Json
-from etcdmesos.local_mesos.model.resources import Tagged, volume_of
+from etcdmesos.local_mesos.model.resources import TaggedKind, volume_of
 from etcdmesos.local_mesos.model.tasks import Executor, Task
 from etcdmesos.mesos.master_state import virtual_sandbox_path
 from etcdmesos.protocol.sandbox import MOVED_FILE
 from etcdmesos.simulation.engine.channel import Channels, End
 from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.engine.network import Exchange
-from etcdmesos.simulation.simulated.mesos.master import MASTER, Master, Wire
+from etcdmesos.simulation.simulated.mesos.master import MASTER, ChannelStream, Master
 from etcdmesos.simulation.simulated.mesos.options import AgentSpec, MesosOptions
 
 __all__ = [
@@ -84,7 +84,7 @@ class ExecutorCall:
 
     body: Json
     stream: End | None = None
-    take: Callable[[Json], None] = lambda _event: None
+    on_event: Callable[[Json], None] = lambda _event: None
 
 
 def delete_below(host: Host, folder: str) -> None:
@@ -100,21 +100,21 @@ class AgentDisk(tasks.AgentDisk):
 
     host: Host
     spec: AgentSpec
-    containers: int = 0
-    updates_made: int = 0
+    container_count: int = 0
+    update_count: int = 0
     launches_to_fail: int = 0
     """How many of the next containers will not start."""
     daemon: Agent | None = None
     """The running agent process, if any."""
-    exit_unheard: bool = False
+    has_unreported_exit: bool = False
     """Whether the master may have missed an executor's exit, and still withhold its resources."""
     delete: Callable[[Host, str], object] = delete_below
     """The function that deletes a folder with its contents."""
 
-    def forget(self) -> None:
+    def wipe_agent_state(self) -> None:
         """Discard the agent's ID, executors and updates.  The sandboxes stay."""
         self.agent_id = ""
-        self.ended += self.executors.values()
+        self.completed_executors += self.executors.values()
         self.executors.clear()
         self.updates.clear()
 
@@ -135,17 +135,17 @@ class Agent(agent.Agent):
         self._options = options
         self._network = channels.network
         self._disk = disk
-        self._detached = {executor.sandbox for executor in disk.ended}
+        self._detached = {executor.sandbox for executor in disk.completed_executors}
 
     def start(self) -> None:
         """Start the daemon."""
         self._disk.host.processes.append(self)
         self._disk.daemon = self
-        self.after(self._options.boot_seconds, self._listen)
+        self.dispatch_after(self._options.boot_seconds, self._listen)
 
     def _listen(self) -> None:
         self._network.listen(self._disk.host.name, AGENT_PORT, self)
-        self.begin()
+        self.recover_and_register()
 
     def kill(self) -> None:
         """Act on SIGKILL: stop listening and exit, but leave the containers running."""
@@ -155,17 +155,19 @@ class Agent(agent.Agent):
             self._network.unlisten(self._disk.host.name, AGENT_PORT, self)
             super().kill()
 
-    def tell(self, message: object) -> None:
+    def send_to_master(self, message: object) -> None:
         """Send a message to the master.  If there is none, note a lost ExitedExecutor."""
-        self._disk.exit_unheard |= self.master is None and isinstance(message, ExitedExecutor)
-        super().tell(message)
+        self._disk.has_unreported_exit |= self.master is None and isinstance(
+            message, ExitedExecutor
+        )
+        super().send_to_master(message)
 
     def browse(self, sandbox: str) -> tuple[str, ...] | None:
         """Return the names in a sandbox, or None for a 404.
 
         An agent does not show deleted sandboxes, or those of tasks that exited before it started.
         """
-        executors = (*self._disk.ended, *self._disk.executors.values())
+        executors = (*self._disk.completed_executors, *self._disk.executors.values())
         latest = {virtual_sandbox_path(e.framework_id, e.executor_id): e.sandbox for e in executors}
         sandbox = latest.get(sandbox, sandbox)
         disk = self._disk.host.disk
@@ -181,21 +183,21 @@ class Agent(agent.Agent):
 
     def receive(self, request: ExecutorCall, exchange: Exchange) -> None:
         """Handle an executor's HTTP call, or defer it while the process is paused."""
-        self.do(self._handle_request, request, exchange)
+        self.dispatch(self._handle_request, request, exchange)
 
     def _handle_request(self, request: ExecutorCall, exchange: Exchange) -> None:
         try:
             validate_executor_call(request.body)
-            executor = self.calls.caller(request.body)
+            executor = self.calls.calling_executor(request.body)
         except Refused as refusal:
             exchange.reply(refusal)
             return
         exchange.reply(None)
         if request.stream is not None:
-            stream = Wire(request.stream, request.take)
+            stream = ChannelStream(request.stream, request.on_event)
             self.calls.subscribe(executor, request.body["subscribe"], stream)
         else:
-            self.calls.take(executor, request.body)
+            self.calls.handle_call(executor, request.body)
 
 
 class _Machine:
@@ -217,7 +219,7 @@ class _Machine:
         self._options = options
         self._factory = factory
 
-    def connect(self) -> Wire | None:
+    def connect(self) -> ChannelStream | None:
         """Connect to the leading master.  Return None if it is down or unreachable."""
         network = self._channels.network
         host = self._disk.host.name
@@ -226,20 +228,23 @@ class _Machine:
             return None
         channel = self._channels.open(host, MASTER[0])
         daemon = self._daemon
-        master_end = Wire(channel.server, partial(daemon.do, daemon.hear))
-        return Wire(
-            channel.client, partial(master.do, master.from_agent, channel.server, master_end)
+        master_end = ChannelStream(
+            channel.server, partial(daemon.dispatch, daemon.on_master_message)
+        )
+        return ChannelStream(
+            channel.client,
+            partial(master.dispatch, master.receive_from_agent, channel.server, master_end),
         )
 
     def new_uuid(self) -> str:
-        self._disk.updates_made += 1
-        return f"{self._disk.host.name}-{self._disk.updates_made}"
+        self._disk.update_count += 1
+        return f"{self._disk.host.name}-{self._disk.update_count}"
 
     def prepare(self, executor: Executor) -> str:
         """Give the executor a container ID and a sandbox.  Return "", which means no error."""
         disk = self._disk
-        disk.containers += 1
-        executor.container_id = f"container-{disk.host.name}-{disk.containers}"
+        disk.container_count += 1
+        executor.container_id = f"container-{disk.host.name}-{disk.container_count}"
         executor.sandbox = (
             f"{WORK_DIR}/slaves/{disk.agent_id}/frameworks/{executor.framework_id}"
             f"/executors/{executor.executor_id}/runs/{executor.container_id}"
@@ -248,7 +253,7 @@ class _Machine:
 
     def fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
         seconds = self._random.uniform(*self._options.fetch_seconds)
-        self._daemon.after(seconds, self._finish_fetch, executor, done)
+        self._daemon.dispatch_after(seconds, self._finish_fetch, executor, done)
 
     def _finish_fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
         fails = executor.phase == "registering" and self._disk.launches_to_fail > 0
@@ -259,7 +264,9 @@ class _Machine:
         disk = self._disk
         options = self._options
         volumes = [
-            folder for kind in executor.first.amount.scalars if (folder := _volume_folder(kind))
+            folder
+            for kind in executor.first_task.amount.scalars
+            if (folder := _volume_folder(kind))
         ]
         variables = executor.info["command"]["environment"]["variables"]
         executor.process = self._factory(
@@ -285,8 +292,10 @@ class _Machine:
         """Report the exit to the agent after a delay.  If it is down, its recovery finds out."""
         daemon = self._disk.daemon
         if daemon is not None:
-            exited = daemon.executors.exited
-            daemon.do(daemon.after, _REAP_DELAY_SECONDS, exited, executor, wait_status)
+            exited = daemon.executors.on_exit
+            daemon.dispatch(
+                daemon.dispatch_after, _REAP_DELAY_SECONDS, exited, executor, wait_status
+            )
 
     def runs(self, executor: Executor) -> bool:
         return executor.process is not None and executor.process.running
@@ -306,5 +315,5 @@ def _volume_folder(kind: str) -> str:
     """Return a persistent volume's folder on its agent, or "" for any other resource."""
     if not volume_of(kind):
         return ""
-    assert isinstance(kind, Tagged)
+    assert isinstance(kind, TaggedKind)
     return f"{WORK_DIR}/volumes/roles/{kind.tags['role']}/{volume_of(kind)}"

@@ -34,17 +34,17 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
     TaskUpdated,
 )
-from etcdmesos.local_mesos.model.process import Json, Like
+from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import TaskStatus, task_info
 
-__all__ = ["call_of", "event_of"]
+__all__ = ["to_api_call", "to_scheduler_event"]
 
-AT_ONCE = {"refuse_seconds": 0.0}
+NO_FILTER = {"refuse_seconds": 0.0}
 
 
-def call_of(command: Command, framework_id: str) -> Json:
+def to_api_call(command: Command, framework_id: str) -> Json:
     """Return the v1 API call for a scheduler's command."""
     match command:
         case Launch(offer_ids=offer_ids, tasks=tasks):
@@ -58,14 +58,14 @@ def call_of(command: Command, framework_id: str) -> Json:
             ]
             infos = [task_info(task, framework_id) for task in tasks]
             launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
-            filters = AT_ONCE if preparations else {}
+            filters = NO_FILTER if preparations else {}
             return _accept(offer_ids, [*preparations, launch], filters)
         case DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
             operations = [
                 *_operation("DESTROY", "volumes", volumes),
                 *_operation("UNRESERVE", "resources", reserved),
             ]
-            return _accept(offer_ids, operations, AT_ONCE)
+            return _accept(offer_ids, operations, NO_FILTER)
         case Decline(offer_ids=offer_ids, refuse_seconds=seconds):
             filters = {"refuse_seconds": seconds}
             return _call("DECLINE", {"offer_ids": _ids(offer_ids), "filters": filters})
@@ -125,7 +125,7 @@ def _executor(executor_id: str, agent_id: str) -> Json:
     return {"executor_id": {"value": executor_id}, "agent_id": {"value": agent_id}}
 
 
-def event_of(event: Like) -> Event | None:
+def to_scheduler_event(event: JsonView) -> Event | None:
     """Return the scheduler's event for a v1 API event, or None if the adapter ignores it."""
     kind = event["type"]
     body = event.get(kind.lower(), {})

@@ -32,7 +32,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Com
 
 __all__ = ["ExecutorPort"]
 
-WITHIN = 10.0
+CALL_TIMEOUT_SECONDS = 10.0
 
 
 class ExecutorPort:
@@ -130,7 +130,7 @@ class ExecutorPort:
 
 def _call_agent(container: Container, call: ExecutorCall, done: Any) -> None:
     host = container.host.name
-    container.channels.network.call(host, (host, AGENT_PORT), call, WITHIN, done)
+    container.channels.network.call(host, (host, AGENT_PORT), call, CALL_TIMEOUT_SECONDS, done)
 
 
 def _call_body(container: Container, kind: str, body: Json) -> Json:

@@ -12,10 +12,10 @@ from attrs import frozen
 from etcdmesos.cluster.state import commands
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.embedded.state_endpoint import slave_full
-from etcdmesos.local_mesos.model import books, master
-from etcdmesos.local_mesos.model.books import AgentRecord, Framework
+from etcdmesos.local_mesos.model import master, records
 from etcdmesos.local_mesos.model.messages import ExecutorToFramework, RegisterSlave
-from etcdmesos.local_mesos.model.process import Json, Like, Stream
+from etcdmesos.local_mesos.model.process import Json, JsonView, Stream
+from etcdmesos.local_mesos.model.records import AgentRecord, Framework
 from etcdmesos.local_mesos.model.tasks import Task
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.offers import MachineWindow
@@ -23,16 +23,25 @@ from etcdmesos.mesos.possible_offers import only_volumes, possible_offer
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.engine.channel import End
 from etcdmesos.simulation.engine.network import Exchange, Network
-from etcdmesos.simulation.simulated.mesos.calls import call_of
+from etcdmesos.simulation.simulated.mesos.calls import to_api_call
 from etcdmesos.simulation.simulated.mesos.options import MesosOptions
 
-__all__ = ["MASTER", "Call", "Master", "ReadState", "Registry", "SubscribeCall", "Wire", "listed"]
+__all__ = [
+    "MASTER",
+    "Call",
+    "ChannelStream",
+    "Master",
+    "ReadState",
+    "Registry",
+    "SubscribeCall",
+    "to_listed_task",
+]
 
 
-class Wire:
+class ChannelStream:
     """The model's Stream over a channel.  `on_message` receives each message at the remote end."""
 
-    __slots__ = ("_end", "_take")
+    __slots__ = ("_end", "_on_message")
 
     def __init__(self, end: End, on_message: Callable[[Any], object]) -> None:
         self._end = end
@@ -67,9 +76,9 @@ class SubscribeCall:
     info: Json
     """The FrameworkInfo."""
     stream: End
-    head: Callable[[str], None]
+    on_stream_id: Callable[[str], None]
     """The callback that receives the Mesos-Stream-Id header."""
-    take: Callable[[Json], None]
+    on_event: Callable[[Json], None]
 
 
 @frozen
@@ -89,11 +98,11 @@ class ReadState:
 
 
 @dataclass(eq=False)
-class Registry(books.Registry):
+class Registry(records.Registry):
     """The model's registry, with the faults that only the simulation injects."""
 
-    masters: int = 0
-    message_fate: Callable[[], Sequence[float]] | None = None
+    master_count: int = 0
+    message_delays: Callable[[], Sequence[float]] | None = None
     """A function that returns one delay in seconds per delivery of a framework message.
 
     None means that each message is delivered once, without delay.
@@ -114,8 +123,8 @@ class Master(master.Master):
         on_call: Callable[[Call], None],
     ) -> None:
         """Create a master.  It passes each accepted call other than SUBSCRIBE to `on_call`."""
-        registry.masters += 1
-        super().__init__(network.clock, random, options, f"m{registry.masters}", registry)
+        registry.master_count += 1
+        super().__init__(network.clock, random, options, f"m{registry.master_count}", registry)
         self._network = network
         self._registry = registry
         self._on_call = on_call
@@ -133,7 +142,7 @@ class Master(master.Master):
         """Act on SIGKILL: stop listening, and close every connection."""
         if not self.running:
             return
-        self.end()
+        self.terminate()
         self._network.unlisten(*MASTER, self)
         for end in self._connections:
             end.close()
@@ -147,7 +156,7 @@ class Master(master.Master):
 
     def receive(self, request: Any, exchange: Exchange) -> None:
         """Handle an HTTP request, or defer it while the process is paused."""
-        self.do(self._handle_request, request, exchange)
+        self.dispatch(self._handle_request, request, exchange)
 
     def _handle_request(self, request: Any, exchange: Exchange) -> None:
         if isinstance(request, ReadState):
@@ -160,55 +169,59 @@ class Master(master.Master):
             self._subscribe(request)
         else:
             try:
-                framework = self.caller(request.framework_id, request.stream_id)
+                framework = self.calling_framework(request.framework_id, request.stream_id)
             except Refused as refusal:
                 exchange.reply(refusal)
                 return
             exchange.reply(None)
             self._on_call(request)
-            self.carry_out(framework, call_of(request.command, framework.id))
+            self.handle_scheduler_call(framework, to_api_call(request.command, framework.id))
 
     def _subscribe(self, request: SubscribeCall) -> None:
         self._stream_count += 1
-        stream_id = f"{self.books.master_id}-{self._stream_count}"
-        stream = _SubscribeResponse(request.stream, request.take, request.head, stream_id)
+        stream_id = f"{self.records.master_id}-{self._stream_count}"
+        stream = _SubscribeResponse(
+            request.stream, request.on_event, request.on_stream_id, stream_id
+        )
         subscribe = {"framework_info": request.info}
         self.frameworks.subscribe(subscribe, stream, stream_id, {"hostname": MASTER[0]})
 
-    def carry_out(self, framework: Framework, call: Like) -> None:
+    def handle_scheduler_call(self, framework: Framework, call: JsonView) -> None:
         """Handle a call.  Framework messages may be lost, delayed or duplicated, as in Mesos."""
         if call["type"] == "MESSAGE":
             for seconds in self._delivery_delays():
-                self.clock.call_after(seconds, super().carry_out, framework, call)
+                self.clock.call_after(seconds, super().handle_scheduler_call, framework, call)
         else:
-            super().carry_out(framework, call)
+            super().handle_scheduler_call(framework, call)
 
     def _delivery_delays(self) -> Sequence[float]:
         """Return one delay in seconds for each time that the next framework message arrives."""
-        draw_delays = self._registry.message_fate
+        draw_delays = self._registry.message_delays
         return (0.0,) if draw_delays is None else draw_delays()
 
     # Agents
 
-    def from_agent(self, end: End, stream: Stream, message: Any) -> None:
+    def receive_from_agent(self, end: End, stream: Stream, message: Any) -> None:
         """Handle an agent's message, and track its connection if it is a registration."""
         if isinstance(message, RegisterSlave):
             self._track_connection(end)
-        self.hear(stream, message)
+        self.on_agent_message(stream, message)
 
-    def take(self, agent: AgentRecord, message: Any) -> None:
+    def handle_registered_agent_message(self, agent: AgentRecord, message: Any) -> None:
         """Handle an agent's message.  Framework messages may be lost, delayed or duplicated."""
         if isinstance(message, ExecutorToFramework):
             for seconds in self._delivery_delays():
-                self.clock.call_after(seconds, super().take, agent, message)
+                self.clock.call_after(
+                    seconds, super().handle_registered_agent_message, agent, message
+                )
         else:
-            super().take(agent, message)
+            super().handle_registered_agent_message(agent, message)
 
     # The state
 
     def state(self, framework_name: str) -> MasterState:
         """Return the part of /state that the scheduler reads.  It is empty during recovery."""
-        master_records = self.books
+        master_records = self.records
         if self.recovering:
             return MasterState(
                 registered_agents=frozenset(),
@@ -236,28 +249,30 @@ class Master(master.Master):
             unrelated_frameworks=frozenset(master_records.completed_frameworks),
         )
 
-    def schedule(self) -> tuple[MachineWindow, ...]:
+    def maintenance_schedule(self) -> tuple[MachineWindow, ...]:
         """Return the contents of /maintenance/schedule."""
-        scheduled = self.books.registry.maintenance
+        scheduled = self.records.registry.maintenance
         return tuple(MachineWindow(hostname=host, window=scheduled[host]) for host in scheduled)
 
     def _to_listed_framework(self, framework: Framework) -> ListedFramework:
-        reachable = [task for _, task in self.books.tasks_of(framework.id)]
+        reachable = [task for _, task in self.records.tasks_of(framework.id)]
         return ListedFramework(
             id=framework.id,
             name=framework.info["name"],
             active=framework.connected,
             connected=framework.connected,
             webui_url=framework.info.get("webui_url", ""),
-            tasks=tuple(listed(task) for task in (*reachable, *framework.unreachable.values())),
-            completed=tuple(map(listed, framework.completed)),
+            tasks=tuple(
+                to_listed_task(task) for task in (*reachable, *framework.unreachable.values())
+            ),
+            completed=tuple(map(to_listed_task, framework.completed)),
         )
 
 
-class _SubscribeResponse(Wire):
+class _SubscribeResponse(ChannelStream):
     """The response stream of SUBSCRIBE.  It sends the stream ID just before SUBSCRIBED."""
 
-    __slots__ = ("_head",)
+    __slots__ = ("_header_delivery",)
 
     def __init__(
         self,
@@ -272,14 +287,14 @@ class _SubscribeResponse(Wire):
     def send(self, message: Json) -> None:
         if message["type"] == "SUBSCRIBED":
             self._end.send(*self._header_delivery)
-        if message["type"] == "HEARTBEAT" and self._end.given_up:
+        if message["type"] == "HEARTBEAT" and self._end.timed_out:
             # The peer has acknowledged nothing for so long that the kernel resets the connection.
             self._end.reset()
         else:
             super().send(message)
 
 
-def listed(task: Task) -> ListedTask:
+def to_listed_task(task: Task) -> ListedTask:
     """Return the task as /state lists it."""
     labels = task.info["labels"]["labels"]
     return ListedTask(

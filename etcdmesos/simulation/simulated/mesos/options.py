@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import field, frozen
 
 from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSettings
-from etcdmesos.local_mesos.model.resources import EVERYBODY, Resources
+from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources
 from etcdmesos.local_mesos.options import domain_info, render_attributes
 
 __all__ = ["AgentSpec", "FrameworkInfo", "MesosOptions", "zone_name"]
@@ -51,7 +51,7 @@ class FrameworkInfo:
 
     name: str = "etcd-simulated"
     failover_timeout: float = 604800.0
-    role: str = EVERYBODY
+    role: str = UNRESERVED_ROLE
     webui_url: str = ""
 
     def to_json(self, framework_id: str) -> Json:

@@ -49,7 +49,7 @@ from etcdmesos.simulation.engine.channel import Channel, Channels
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.engine.network import CallFailure
 from etcdmesos.simulation.simulated.mesos.agent import AGENT_PORT, Agent
-from etcdmesos.simulation.simulated.mesos.calls import event_of
+from etcdmesos.simulation.simulated.mesos.calls import to_scheduler_event
 from etcdmesos.simulation.simulated.mesos.master import (
     MASTER,
     Call,
@@ -63,8 +63,8 @@ from etcdmesos.statemachine.ports import Post
 __all__ = ["SchedulerPort", "Subscription"]
 
 
-SUBSCRIBE_SECONDS = 10.0
-SILENCE_SECONDS = 45.0
+SUBSCRIBE_TIMEOUT_SECONDS = 10.0
+HEARTBEAT_TIMEOUT_SECONDS = 45.0
 """The time of three heartbeats."""
 
 
@@ -102,14 +102,14 @@ class Subscription:
         channel = self._channel = self._channels.open(self._endpoint, MASTER[0])
         channel.client.on_end = lambda: self.end("the master closed the connection")
         info = self._info.to_json(self.framework_id)
-        request = SubscribeCall(info, channel.server, self._set_stream_id, self.take)
+        request = SubscribeCall(info, channel.server, self._set_stream_id, self.on_event)
         self._deadline = self._network.clock.call_after(
-            SUBSCRIBE_SECONDS, self._on_subscribe_timeout
+            SUBSCRIBE_TIMEOUT_SECONDS, self._on_subscribe_timeout
         )
         # The timer above fires before the call's own timeout.  It also covers a response that no
         # SUBSCRIBED event follows.
         self._network.call(
-            self._endpoint, MASTER, request, 2 * SUBSCRIBE_SECONDS, self._on_response
+            self._endpoint, MASTER, request, 2 * SUBSCRIBE_TIMEOUT_SECONDS, self._on_response
         )
 
     def _on_response(self, response: Any) -> None:
@@ -119,17 +119,17 @@ class Subscription:
             self.end(response.value)
 
     def _on_subscribe_timeout(self) -> None:
-        self.end(f"no answer within {SUBSCRIBE_SECONDS:g} s")
+        self.end(f"no answer within {SUBSCRIBE_TIMEOUT_SECONDS:g} s")
 
     def _set_stream_id(self, stream_id: str) -> None:
         self.stream_id = stream_id
 
-    def take(self, api_event: Json) -> None:
+    def on_event(self, api_event: Json) -> None:
         """Translate an event from the master into the scheduler's event, and post it."""
         if self._ended:
             return
         self._last_event_time = self._network.clock.now
-        event = event_of(api_event)
+        event = to_scheduler_event(api_event)
         if isinstance(event, FrameworkRefused):
             self._refused = True
             self._post(event)
@@ -144,15 +144,17 @@ class Subscription:
         self.up = self._established = True
         if self._deadline is not None:
             self._deadline.cancel()
-        self._deadline = self._network.clock.call_after(SILENCE_SECONDS, self._check_heartbeat)
+        self._deadline = self._network.clock.call_after(
+            HEARTBEAT_TIMEOUT_SECONDS, self._check_heartbeat
+        )
         self._post(event)
 
     def _check_heartbeat(self) -> None:
-        due = self._last_event_time + SILENCE_SECONDS
+        due = self._last_event_time + HEARTBEAT_TIMEOUT_SECONDS
         if self._ended:
             return
         if self._network.clock.now >= due:
-            self.end(f"no heartbeat from the master for {SILENCE_SECONDS:g} s")
+            self.end(f"no heartbeat from the master for {HEARTBEAT_TIMEOUT_SECONDS:g} s")
         else:
             self._deadline = self._network.clock.call_at(due, self._check_heartbeat)
 
@@ -171,9 +173,9 @@ class Subscription:
             self._post(Disconnected(reason=reason))
 
 
-CALL_SECONDS = 10.0
-STATE_SECONDS = 20.0
-SCHEDULE_SECONDS = 0.002
+CALL_TIMEOUT_SECONDS = 10.0
+STATE_TIMEOUT_SECONDS = 20.0
+READ_LATENCY_SECONDS = 0.002
 """The latency is fixed, not random: every simulation reads the maintenance schedule each minute,
 even if it is empty."""
 
@@ -220,13 +222,13 @@ class SchedulerPort:
             self._read_state(command)
             return
         if isinstance(command, ReadMaintenance):
-            self._network.clock.call_after(SCHEDULE_SECONDS, self._read_schedule, command)
+            self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_schedule, command)
             return
         if isinstance(command, ReadLastWords):
-            self._network.clock.call_after(SCHEDULE_SECONDS, self._read_last_words, command)
+            self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_last_words, command)
             return
         if isinstance(command, ListSandbox):
-            self._network.clock.call_after(SCHEDULE_SECONDS, self._list_sandbox, command)
+            self._network.clock.call_after(READ_LATENCY_SECONDS, self._list_sandbox, command)
             return
         if isinstance(command, Subscribe):
             self._end_subscription("closed in favour of a new subscription")
@@ -281,7 +283,7 @@ class SchedulerPort:
                 self._endpoint,
                 MASTER,
                 Call(subscription.framework_id, subscription.stream_id, command),
-                CALL_SECONDS,
+                CALL_TIMEOUT_SECONDS,
                 lambda response: self._on_response(call, response),
             )
 
@@ -291,8 +293,8 @@ class SchedulerPort:
         """Return why the command must fail without being sent, or ""."""
         if subscription is None:
             return "not subscribed"
-        if self._network.clock.now - submitted_at > CALL_SECONDS:
-            return f"waited {CALL_SECONDS:g} s behind other calls"
+        if self._network.clock.now - submitted_at > CALL_TIMEOUT_SECONDS:
+            return f"waited {CALL_TIMEOUT_SECONDS:g} s behind other calls"
         if isinstance(command, Launch) and not command.tasks:
             return "there is no task to launch"
         return ""
@@ -322,7 +324,7 @@ class SchedulerPort:
             self._endpoint,
             MASTER,
             request,
-            STATE_SECONDS,
+            STATE_TIMEOUT_SECONDS,
             lambda response: self._on_state_response(command, response),
         )
 
@@ -344,7 +346,7 @@ class SchedulerPort:
         agent = self._responsive_agent(command.agent_id)
         if agent is None:
             timeout = CommandFailed(command=command, reason="the agent does not answer")
-            self._network.clock.call_after(CALL_SECONDS, self._post_unless_closed, timeout)
+            self._network.clock.call_after(CALL_TIMEOUT_SECONDS, self._post_unless_closed, timeout)
         elif (entries := agent.browse(command.path)) is None:
             self._post_unless_closed(CommandFailed(command=command, reason="404 from the agent"))
         else:
@@ -353,9 +355,9 @@ class SchedulerPort:
     def _responsive_agent(self, agent_id: str) -> Agent | None:
         """Return the agent if the master knows its address, and it would answer this scheduler."""
         master = self._network.listener(*MASTER)
-        if not isinstance(master, Master) or agent_id not in master.books.agents:
+        if not isinstance(master, Master) or agent_id not in master.records.agents:
             return None
-        host = master.books.agents[agent_id].hostname
+        host = master.records.agents[agent_id].hostname
         agent = self._network.listener(host, AGENT_PORT)
         if not isinstance(agent, Agent) or agent.paused:
             return None
@@ -374,6 +376,6 @@ class SchedulerPort:
             and not master.paused
             and self._network.connected(self._endpoint, MASTER[0])
         ):
-            self._post(MaintenanceRead(machines=master.schedule()))
+            self._post(MaintenanceRead(machines=master.maintenance_schedule()))
         else:
             self._post(CommandFailed(command=command, reason="the master does not answer"))

@@ -21,7 +21,13 @@ from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.engine.network import Network
 from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.simulated.mesos.agent import AGENT_PORT, Agent, AgentDisk, ExecutorFactory
-from etcdmesos.simulation.simulated.mesos.master import MASTER, Call, Master, Registry, listed
+from etcdmesos.simulation.simulated.mesos.master import (
+    MASTER,
+    Call,
+    Master,
+    Registry,
+    to_listed_task,
+)
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.scheduler_port import SchedulerPort
 from etcdmesos.statemachine.ports import Post
@@ -30,10 +36,10 @@ __all__ = ["SimulatedMesos"]
 
 
 @frozen
-class Running:
+class RunningExecutor:
     """An executor whose process is running."""
 
-    first: Task
+    first_task: Task
     """The task that caused the executor's launch."""
     launched: Mapping[str, ListedTask]
     """The executor's tasks, as its agent sees them."""
@@ -71,7 +77,7 @@ class SimulatedMesos:
         self._network = network
         self._random = random
         self._factory = factory
-        network.add_party(MASTER[0])
+        network.add_endpoint(MASTER[0])
         self.master = self._new_master()
 
     def start(self) -> None:
@@ -101,10 +107,13 @@ class SimulatedMesos:
         """Return the agent's current ID, or "" if it has none."""
         return self.disks[agent].agent_id
 
-    def executors(self) -> tuple[Running, ...]:
+    def executors(self) -> tuple[RunningExecutor, ...]:
         """Return every running executor, even if its agent or the master has forgotten it."""
         return tuple(
-            Running(executor.first, {task.id: listed(task) for task in executor.launched.values()})
+            RunningExecutor(
+                executor.first_task,
+                {task.id: to_listed_task(task) for task in executor.launched.values()},
+            )
             for executor in self._running_executors()
         )
 
@@ -112,29 +121,29 @@ class SimulatedMesos:
         return (
             executor
             for disk in self.disks.values()
-            for executor in (*disk.executors.values(), *disk.ended)
+            for executor in (*disk.executors.values(), *disk.completed_executors)
             if executor.process is not None and executor.process.running
         )
 
     def executor(self, task_id: str) -> Executor | None:
         """Return the running executor that was given this task, if any."""
         for executor in self._running_executors():
-            if executor.first.id == task_id or task_id in executor.launched:
+            if executor.first_task.id == task_id or task_id in executor.launched:
                 return executor
         return None
 
     def check(self) -> None:
         """Raise ImpossibleWorld if a real Mesos could not be in this state."""
-        records = self.master.books
+        records = self.master.records
         for agent in records.agents.values():
             allocated = agent.used() + records.offered(agent.id)
             if not agent.total.contains(allocated):
                 raise ImpossibleWorld(
                     f"more resources of {agent.id} are allocated than it has: {allocated}"
                 )
-            if agent.free not in (None, agent.total - allocated):
+            if agent.cached_available not in (None, agent.total - allocated):
                 raise ImpossibleWorld(
-                    f"{agent.id} has {agent.total - allocated} free, not {agent.free}"
+                    f"{agent.id} has {agent.total - allocated} free, not {agent.cached_available}"
                 )
             if agent.id in (*self.registry.gone, *self.registry.unreachable, *records.recovered):
                 raise ImpossibleWorld(f"{agent.id} is both registered and unregistered")
@@ -143,7 +152,7 @@ class SimulatedMesos:
                 if records.find_task(framework.id, task_id) is not None:
                     raise ImpossibleWorld(f"{task_id} is both reachable and unreachable")
         for disk in self.disks.values():
-            for executor in (*disk.executors.values(), *disk.ended):
+            for executor in (*disk.executors.values(), *disk.completed_executors):
                 runs = executor.process is not None and executor.process.running
                 if runs and not disk.host.up:
                     raise ImpossibleWorld(f"{executor.container_id} runs without power")
@@ -171,7 +180,9 @@ class SimulatedMesos:
         self.master.start(recovery=self.options.recovery)
         for disk in self.disks.values():
             if disk.daemon is not None and agents_after:
-                disk.daemon.do(disk.daemon.hold_off, agents_after * self._random.random())
+                disk.daemon.dispatch(
+                    disk.daemon.reschedule_registration, agents_after * self._random.random()
+                )
 
     def fail_over(self, down: float = 5.0, agents_after: float = 0.0) -> None:
         """Kill the leading master, and start another one `down` seconds later."""
@@ -188,12 +199,12 @@ class SimulatedMesos:
 
     def rescind_offers(self, agent: str = "") -> int:
         """Rescind all offers, or those of one agent.  Return how many there were."""
-        records = self.master.books
+        records = self.master.records
         offers = records.offers_of(agent_id=self.agent_id(agent) if agent else "")
         if agent and not self.agent_id(agent):
             return 0
         for offer in offers:
-            self.master.offers.take_back(offer, rescind=True)
+            self.master.offers.remove_offer(offer, rescind=True)
         return len(offers)
 
     def destroy_volume(self, agent: str, volume: str) -> bool:
@@ -201,7 +212,7 @@ class SimulatedMesos:
 
         Returns False if the volume does not exist, is in use, or is unreachable.
         """
-        records = self.master.books
+        records = self.master.records
         record = records.agents.get(self.agent_id(agent))
         if not self.master.running or record is None or not record.connected:
             return False
@@ -210,7 +221,9 @@ class SimulatedMesos:
         for kind in [kind for kind in free.scalars if volume_of(kind) == volume]:
             (volume_json,) = resources.render(Resources({kind: free.scalars[kind]}))
             destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
-            self.master.accepting.convert(record, destroy, free, resources.role_of(kind))
+            self.master.accept_handler.apply_operation(
+                record, destroy, free, resources.role_of(kind)
+            )
             return True
         return False
 
@@ -249,13 +262,13 @@ class SimulatedMesos:
         """Kill the agent's tasks, as DRAIN_AGENT does.  The agent stays active."""
         daemon = self.daemon(agent)
         if daemon is not None:
-            daemon.do(daemon.executors.drain)
+            daemon.dispatch(daemon.executors.drain)
 
     def unregister_agent(self, agent: str) -> None:
         """Send SIGUSR1: the agent unregisters, destroys its executors, loses its ID and exits."""
         daemon = self.daemon(agent)
         if daemon is not None:
-            daemon.do(daemon.unregister)
+            daemon.dispatch(daemon.unregister)
 
     def mark_agent_gone(self, agent: str) -> None:
         """Mark the agent gone, as an operator does for a machine that will never return.
@@ -269,7 +282,7 @@ class SimulatedMesos:
             return
         if self.on_gone is not None:
             self.on_gone(disk.host)
-        self.master.do(self.master.agents.mark_gone, disk.agent_id)
+        self.master.dispatch(self.master.agents.mark_gone, disk.agent_id)
 
     def power_off(self, agent: str) -> None:
         """Cut the host's power.  All its processes die, and its disk keeps only durable data."""
@@ -286,7 +299,7 @@ class SimulatedMesos:
             return
         # A machine that was marked gone can only rejoin after the agent's state is wiped.
         if new_id or disk.agent_id in self.registry.gone:
-            disk.forget()
+            disk.wipe_agent_state()
         disk.host.power_on()
         self.start_agent(agent)
 
@@ -321,12 +334,12 @@ class SimulatedMesos:
         disk = self.disks[agent]
         exited = [
             candidate
-            for candidate in disk.ended
+            for candidate in disk.completed_executors
             if candidate.process is None or not candidate.process.running
         ]
         for executor in exited:
             for path in disk.host.disk.paths:
                 if path.startswith(executor.sandbox + "/"):
                     disk.host.disk.delete(path)
-            disk.ended.remove(executor)
+            disk.completed_executors.remove(executor)
         return len(exited)

@@ -61,7 +61,7 @@ class Application:
             cluster = hexadecimal(member.cluster_id)  # a starting member has none yet
             self.last_served = ProxyServed(process=process, cluster=cluster, now=world.clock.now)
             world.see(self.last_served)
-            world.observer.acknowledged(key, answer)
+            world.observer.on_write_acknowledged(key, answer)
             if self._expected == (process, cluster):
                 self._waiting_since = world.clock.now
 
@@ -85,9 +85,9 @@ class Application:
         """Return the ID of the cluster that the proxy has to serve now, or "" if there is none."""
         world = self._world
         clients = world.observer.clients
-        cluster = world.books.proxy.current
+        cluster = world.ledger.proxy.current
         leaders = (p for p in world.etcd.processes if hexadecimal(p.cluster_id) == cluster)
-        leader = next(filter(clients.commits, leaders), None)
+        leader = next(filter(clients.can_commit, leaders), None)
         if leader is None or leader.raft.state.alarms or self._is_being_replaced(cluster):
             return ""
         if not clients.undisturbed(leader, self._proxy.host.name, MASTER[0]):
@@ -102,7 +102,7 @@ class Application:
     def _is_being_replaced(self, cluster: str) -> bool:
         """Return whether a reseed or restore is about to stop the cluster's members."""
         model = self._world.scheduler.model
-        record = self._world.books.durable
+        record = self._world.ledger.saved_record
         if record is None or (model is not None and newer_than_record(model)):
             return False
         return record.cluster_id == cluster and bool(record.reseed or record.restore)
@@ -121,7 +121,7 @@ class Application:
         world = self._world
         state = world.mesos.master.state(world.settings.framework_name)
         tasks = [task for framework in state.frameworks for task in framework.tasks]
-        voters = world.observer.clients.voters(leader)
+        voters = world.observer.clients.connected_voters(leader)
         executors = (world.executors.with_task(task.id) for task in tasks)
         only_voters = all(executor and executor.etcd in voters for executor in executors)
         all_running = all(task.state is TaskState.RUNNING for task in tasks)

@@ -68,7 +68,7 @@ class ProxyHost(Supervised[Model, None]):
         """Return the process that gets the application's next request, if any."""
         return self._front.connected_member() if self._front is not None else None
 
-    def _make(self, clock: ProcessClock) -> CoreHost[Model, None]:
+    def _create_process(self, clock: ProcessClock) -> CoreHost[Model, None]:
         world = self._world
         core: CoreHost[Model, None] = CoreHost(
             world.clock, self._step, Model(settings=SETTINGS), _NoStore()
@@ -83,7 +83,7 @@ class ProxyHost(Supervised[Model, None]):
         return core
 
     def _step(self, model: Model, event: Event, now: float) -> Step[Model, None]:
-        self._count(now)
+        self._count_step(now)
         try:
             step = _shared_controller().step(model, event, now)
         except Exception as error:
@@ -91,7 +91,7 @@ class ProxyHost(Supervised[Model, None]):
                 Invariant.CORE, "the_core_takes_everything_in", f"proxy: {error!r}"
             ) from error
         if self._world.trace.on and _summary(step.model) != _summary(model):
-            self._say(_summary(step.model))
+            self._trace(_summary(step.model))
         return step
 
 

@@ -125,15 +125,17 @@ class SimulatedSources:
     def _committing_leader(self, member: EtcdProcess) -> EtcdProcess | None:
         """Return the leader through which `member` can complete a linearizable read, if any."""
         clients = self._world.observer.clients
-        for leader in filter(clients.commits, member.world.processes):
-            if leader.member_id == member.raft.leader and member in clients.voters(leader):
+        for leader in filter(clients.can_commit, member.world.processes):
+            if leader.member_id == member.raft.leader and member in clients.connected_voters(
+                leader
+            ):
                 return leader
         return None
 
     def _round_trip(self, address: str, timeout: float) -> None:
         """Count the latency to `address`.  Raises Unavailable if the link is cut or too slow."""
         network = self._world.network
-        link = (self._proxy.host.name, network.party_at(address))
+        link = (self._proxy.host.name, network.endpoint_at(address))
         seconds = 2 * network.latency(*link)
         if seconds > timeout or not network.connected(*link):
             self._time_out(timeout)

@@ -111,8 +111,8 @@ def _check_etcd_options(config: SchedulerConfig) -> None:
         if _name_of(option) in _NUMERIC_OPTIONS and not re.fullmatch(r"[^=]+=[1-9]\d{0,8}", option):
             raise BadUsage(f"-etcd-option={option:.80}: must be a whole number above 0")
     arguments = etcd_options(config).arguments
-    heartbeat = etcd_trial.number(arguments, "heartbeat-interval") or 100
-    if (etcd_trial.number(arguments, "election-timeout") or 1000) < 5 * heartbeat:
+    heartbeat = etcd_trial.int_option(arguments, "heartbeat-interval") or 100
+    if (etcd_trial.int_option(arguments, "election-timeout") or 1000) < 5 * heartbeat:
         raise BadUsage("-etcd-option: election-timeout must be at least 5 times heartbeat-interval")
 
 

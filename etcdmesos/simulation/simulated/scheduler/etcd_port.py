@@ -48,9 +48,9 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Com
 __all__ = ["EtcdPort"]
 
 
-RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
+MEMBERSHIP_CHANGES = (AddLearner, PromoteLearner, RemoveMember)
 TOKEN = "token of a user"  # noqa: S105 (of a simulated one)
-DEFRAGMENTS_FOR = 2.0
+DEFRAGMENT_SECONDS = 2.0
 RESPONSE_SECONDS = 0.001
 """A process that has the CPU answers a timed request in this time."""
 CHANGE_TIMEOUT = 5.0
@@ -101,13 +101,15 @@ class EtcdPort:
         elif isinstance(command, ListMembers):
             self._list(command)
         elif isinstance(command, FindOutsiders):
-            find_outsiders(self._long_timeout_client, command, self._post)
+            find_external_members(self._long_timeout_client, command, self._post)
         elif isinstance(command, Defragment):
             self._defragment(command)
         elif isinstance(command, StopWrites):
             self._stop_writes(command)
         elif isinstance(command, HashMembers):
-            Hashing(evolve(self._client, timeout=command.seconds), command, self._post).go_on()
+            Hashing(
+                evolve(self._client, timeout=command.seconds), command, self._post
+            ).hash_next_member()
         else:
             self._change(command)
 
@@ -168,7 +170,7 @@ class EtcdPort:
             command.client_url,
             self._result_callback(command, done),
         )
-        self._client.network.clock.call_after(DEFRAGMENTS_FOR, request_status)
+        self._client.network.clock.call_after(DEFRAGMENT_SECONDS, request_status)
 
     def _stop_writes(self, command: StopWrites) -> None:
         """Raise the alarm, then ask the same member for its revision."""
@@ -215,7 +217,7 @@ class EtcdPort:
 
         A change that etcd may have applied despite the error is posted as CommandUnknown.
         """
-        is_change = isinstance(command, (*RECONFIGURES, StopWrites, AllowWrites))
+        is_change = isinstance(command, (*MEMBERSHIP_CHANGES, StopWrites, AllowWrites))
 
         def post_result(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
@@ -234,7 +236,7 @@ NOWHERE = "http://nowhere:1"
 """An unreachable URL, which stands in for a member that has no client URL."""
 
 
-def find_outsiders(client: EtcdClient, command: FindOutsiders, post: Post[Event]) -> None:
+def find_external_members(client: EtcdClient, command: FindOutsiders, post: Post[Event]) -> None:
     """Get the member list from the first URL that responds, then probe each listed member."""
 
     def try_urls(urls: Sequence[str]) -> None:

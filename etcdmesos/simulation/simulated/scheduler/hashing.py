@@ -38,7 +38,7 @@ class Hashing:
     _first_statuses: dict[str, MemberHealth] = field(factory=dict)
     _positions: dict[str, Position] = field(factory=dict)
 
-    def go_on(self) -> None:
+    def hash_next_member(self) -> None:
         """Ask the next member for its hash.  After the last one, read each status twice."""
         command, hashes, failures = self._command, self._hashes, self._failures
         if remaining := command.members[len(hashes) + len(failures) :]:
@@ -97,4 +97,4 @@ class Hashing:
             self._failures[member.member] = "another cluster answers at this address"
         else:
             self._hashes[member.member] = answer[1]
-        self.go_on()
+        self.hash_next_member()

@@ -35,8 +35,8 @@ from etcdmesos.simulation.simulated.backups.ports import (
     ChangeLogPort,
     ChangesPort,
     CheckPort,
-    Process,
     RestorePort,
+    SchedulerProcess,
 )
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from etcdmesos.simulation.simulated.mesos.agent import Container
@@ -55,7 +55,7 @@ __all__ = ["AuthorityPort", "IdentityPort", "SchedulerHost"]
 # the exchange is simulated, so a certificate is just the name of its key.
 
 
-SECONDS = 0.005
+CRYPTO_SECONDS = 0.005
 """The time that it takes to generate or sign a key."""
 
 
@@ -77,7 +77,7 @@ class AuthorityPort:
             authorities="the simulated authority",
             until=command.contents.until,
         )
-        self._clock.call_after(SECONDS, self._post, signed)
+        self._clock.call_after(CRYPTO_SECONDS, self._post, signed)
 
     def close(self) -> None:
         """Do nothing: events that are posted after the exit are dropped."""
@@ -105,7 +105,7 @@ class IdentityPort:
             answer = CommandDone(command=command)
         else:
             answer = CommandFailed(command=command, reason="it is for another key")
-        self._clock.call_after(SECONDS, self._post, answer)
+        self._clock.call_after(CRYPTO_SECONDS, self._post, answer)
 
     def close(self) -> None:
         """Do nothing: no resources are held."""
@@ -156,10 +156,10 @@ class SchedulerHost(Supervised[Model, Record]):
         """Return whether the running process is rebuilding the record, and so has no epoch yet."""
         return self.model is not None and self.model.store.rebuilding
 
-    def _make(self, clock: ProcessClock) -> CoreHost[Model, Record]:
+    def _create_process(self, clock: ProcessClock) -> CoreHost[Model, Record]:
         """Create a scheduler process with all its ports, and a random monotonic clock offset."""
         world = self._world
-        if not world.config.zk_framework_persist and world.books.durable is not None:
+        if not world.config.zk_framework_persist and world.ledger.saved_record is not None:
             world.records.replace(None)  # it was only in the memory of the last process
         self._watches = []
         self._client = world.zookeeper_client(clock, self.host.name, self.process)
@@ -182,7 +182,7 @@ class SchedulerHost(Supervised[Model, Record]):
         core.attach(_OperatorResponsePort())
         core.attach(AuthorityPort(world.clock, core.post))
         if world.storage is not None:
-            process = Process(world, clock, self.host.name, core.post, self._framework_id)
+            process = SchedulerProcess(world, clock, self.host.name, core.post, self._framework_id)
             self.change_log = ChangeLogPort(process)
             core.attach(self.change_log)
             core.attach(BackupPort(process))
@@ -193,7 +193,7 @@ class SchedulerHost(Supervised[Model, Record]):
             core.attach(mesos_port)
         return core
 
-    def _begun(self, core: CoreHost[Model, Record], clock: ProcessClock) -> None:
+    def _on_started(self, core: CoreHost[Model, Record], clock: ProcessClock) -> None:
         """Connect the new process to ZooKeeper, and join the election if there is one."""
         world = self._world
         world.see(f.SchedulerStarted(process=self.process))
@@ -215,7 +215,7 @@ class SchedulerHost(Supervised[Model, Record]):
         """Pass each command but probes from this process to `callback`, until it returns True."""
         self._watches.append(callback)
 
-    def at_claim(self, callback: Callable[[], None] | None) -> None:
+    def before_next_epoch_claim(self, callback: Callable[[], None] | None) -> None:
         """Call `callback` once, just before a process on this machine next saves a new epoch."""
         self._before_claim = callback
 
@@ -224,28 +224,28 @@ class SchedulerHost(Supervised[Model, Record]):
     def _step(self, model: Model, event: Event, now: float) -> Step[Model, Record]:
         world = self._world
         step: Step[Model, Record] = world.cores.step(model, event, now)
-        self._count(now)
+        self._count_step(now)
         self._save_claims_epoch = (
             step.save is not None and step.save.sequence == FIRST_SAVE_SEQUENCE
         )
         if world.trace.on:
             world.narrator.stepped(self.process, event, model, step, now)
         stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)
-        world.observer.copies.stepped(stepped)
+        world.observer.copies.on_scheduler_step(stepped)
         world.see(stepped)
-        world.observer.gray.stepped(stepped)
+        world.observer.gray.on_scheduler_step(stepped)
         return step
 
-    def _released(self, command: Command) -> None:
+    def _on_command_sent(self, command: Command) -> None:
         """Report a command that the process sends to the watches and oracles, except probes."""
         if not isinstance(command, PROBES):
             self._watches = [callback for callback in self._watches if not callback(command)]
-            self._world.observer.copies.released(command)
+            self._world.observer.copies.on_command_sent(command)
             self._world.see(
-                f.Released(process=self.process, command=command, now=self._world.clock.now)
+                f.CommandSent(process=self.process, command=command, now=self._world.clock.now)
             )
 
-    def _saves(self) -> None:
+    def _on_save(self) -> None:
         """Run the `before_next_epoch_claim` callback if this save claims an epoch."""
         if self._before_claim is not None and self._save_claims_epoch:
             callback, self._before_claim = self._before_claim, None

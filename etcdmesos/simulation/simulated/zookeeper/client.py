@@ -23,10 +23,10 @@ from etcdmesos.simulation.simulated.zookeeper.service import (
     ZooKeeper,
 )
 
-__all__ = ["AnswerLost", "Client", "NotConnected", "Question", "Steps"]
+__all__ = ["AnswerLost", "Call", "Client", "NotConnected", "Steps"]
 
 T = TypeVar("T")
-AGAIN_AFTER = 0.5
+RECONNECT_SECONDS = 0.5
 """Seconds between two attempts to connect."""
 
 
@@ -39,15 +39,15 @@ class AnswerLost(EtcdMesosError):
 
 
 @frozen
-class Question:
+class Call:
     """A request with its timeouts, in seconds."""
 
     request: Request
-    seconds: float
-    wait: float = 0.0
+    timeout: float
+    connect_timeout: float = 0.0
 
 
-Steps = Generator[Question, Any, T]
+Steps = Generator[Call, Any, T]
 """A generator that yields calls and receives their responses.
 
 Refusal, NotConnected and AnswerLost are thrown into it.  It may raise only EtcdMesosError.
@@ -55,15 +55,15 @@ Refusal, NotConnected and AnswerLost are thrown into it.  It may raise only Etcd
 
 
 @define(eq=False)
-class _Asked:
+class _PendingCall:
     """A call in progress.  `done` is called once."""
 
-    question: Question
+    call: Call
     done: Callable[[Any], None] | None
     sent: bool = False
     timer: Timer | None = None
 
-    def end(self, answer: Any) -> None:
+    def finish(self, answer: Any) -> None:
         done, self.done = self.done, None
         if self.timer is not None:
             self.timer.cancel()
@@ -87,10 +87,10 @@ class Client:
     _session: int = 0
     _is_connected: bool = False
     _heard_at: float = 0.0
-    _pending: list[_Asked] = field(factory=list)
+    _pending: list[_PendingCall] = field(factory=list)
 
     @property
-    def answer_seconds(self) -> float:
+    def request_timeout(self) -> float:
         """Return the seconds that a request may take."""
         return self.timeout / 2
 
@@ -154,7 +154,7 @@ class Client:
             if answer == EXPIRED:
                 self._session = 0
             channel.client.close()
-            self._clock.call_after(0.0 if answer == EXPIRED else AGAIN_AFTER, self.start)
+            self._clock.call_after(0.0 if answer == EXPIRED else RECONNECT_SECONDS, self.start)
             return
         self._session = answer
         self._is_connected = True
@@ -172,7 +172,7 @@ class Client:
         sent_calls = [pending for pending in self._pending if pending.sent]
         self._pending = [pending for pending in self._pending if not pending.sent]
         for pending in sent_calls:
-            pending.end(AnswerLost("the connection to ZooKeeper was lost"))
+            pending.finish(AnswerLost("the connection to ZooKeeper was lost"))
         self._notify_listeners()
         self._clock.call_after(0.0, self.start)
 
@@ -196,46 +196,49 @@ class Client:
         else:
             self._submit(call, lambda answer: self._resume(steps, done, answer))
 
-    def _submit(self, call: Question, done: Callable[[Any], None]) -> None:
-        pending = _Asked(call, done)
-        if not self._is_connected and call.wait <= 0.0:
-            pending.end(NotConnected("no connection to ZooKeeper"))
+    def _submit(self, call: Call, done: Callable[[Any], None]) -> None:
+        pending = _PendingCall(call, done)
+        if not self._is_connected and call.connect_timeout <= 0.0:
+            pending.finish(NotConnected("no connection to ZooKeeper"))
             return
         self._pending.append(pending)
         if self._is_connected:
             self._send(pending)
         else:
             pending.timer = self._clock.call_after(
-                call.wait, self._finish, pending, NotConnected("no connection to ZooKeeper")
+                call.connect_timeout,
+                self._finish,
+                pending,
+                NotConnected("no connection to ZooKeeper"),
             )
 
-    def _send(self, pending: _Asked) -> None:
+    def _send(self, pending: _PendingCall) -> None:
         channel = self._channel
-        seconds = pending.question.seconds
+        seconds = pending.call.timeout
         assert channel is not None
         if pending.timer is not None:
             pending.timer.cancel()
         pending.sent = True
         pending.timer = self._clock.call_after(seconds, self._on_request_timeout, pending, channel)
         channel.client.send(
-            self._service.ask,
+            self._service.handle_request,
             self._session,
             channel.server,
-            pending.question.request,
+            pending.call.request,
             lambda answer: self._clock.run(self._on_response, pending, answer),
         )
 
-    def _on_response(self, pending: _Asked, answer: Any) -> None:
+    def _on_response(self, pending: _PendingCall, answer: Any) -> None:
         self._heard_at = self._clock.now
         self._finish(pending, answer)
 
-    def _finish(self, pending: _Asked, answer: Any) -> None:
+    def _finish(self, pending: _PendingCall, answer: Any) -> None:
         if pending in self._pending:
             self._pending.remove(pending)
-        pending.end(answer)
+        pending.finish(answer)
 
-    def _on_request_timeout(self, pending: _Asked, channel: Channel) -> None:
-        seconds = pending.question.seconds
+    def _on_request_timeout(self, pending: _PendingCall, channel: Channel) -> None:
+        seconds = pending.call.timeout
         remaining = max(0.0, self._read_timeout - seconds)
         self._clock.call_after(
             remaining, self._disconnect_if_silent, channel, self._clock.now - seconds

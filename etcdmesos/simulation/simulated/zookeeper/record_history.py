@@ -37,7 +37,7 @@ class RecordHistory:
             return
         if data is not None:
             self.history.append(SavedRecord(world.clock.now, world.zookeeper.tree.znodes[path]))
-        world.observer.stored(process, data)
+        world.observer.on_record_saved(process, data)
 
     def restore(self, saved: SavedRecord | None) -> None:
         """Start ZooKeeper with an earlier record, or none.  All sessions and schedulers end."""
@@ -51,7 +51,7 @@ class RecordHistory:
         znodes = world.zookeeper.tree.znodes
         znodes.pop(world.record_path, None)
         if saved is None:
-            world.observer.record_replaced(None, 0.0)
+            world.observer.on_record_replaced(None, 0.0)
         else:
             znodes[world.record_path] = saved.znode
-            world.observer.record_replaced(saved.znode.data, saved.at)
+            world.observer.on_record_replaced(saved.znode.data, saved.at)

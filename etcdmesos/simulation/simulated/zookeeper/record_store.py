@@ -18,9 +18,9 @@ from etcdmesos.errors import EtcdMesosError, SaveConflict, SaveUnknown, StoreErr
 from etcdmesos.simulation.engine.clock import ProcessClock, Timer
 from etcdmesos.simulation.simulated.zookeeper.client import (
     AnswerLost,
+    Call,
     Client,
     NotConnected,
-    Question,
     Steps,
 )
 from etcdmesos.simulation.simulated.zookeeper.service import (
@@ -94,11 +94,11 @@ class ZooKeeperRecord:
             self._client.run(steps, done)
 
     def _load(self) -> Steps[Record | None]:
-        wait = self._client.answer_seconds
+        wait = self._client.request_timeout
         try:
             # Without the sync the server that we are connected to may be behind.
-            yield self._ask(Sync(), wait)
-            znode: Znode = yield self._ask(Get(self._path))
+            yield self._call(Sync(), wait)
+            znode: Znode = yield self._call(Get(self._path))
         except NoNode:
             self._seen = None
             return None
@@ -139,7 +139,7 @@ class ZooKeeperRecord:
     def _read_before_write(self, request: Request) -> Steps[Any]:
         """Run a read that precedes a write.  A failure here leaves the record unchanged."""
         try:
-            return (yield self._ask(request))
+            return (yield self._call(request))
         except (AnswerLost, NotConnected, NoNode) as error:
             raise StoreUnavailable(f"cannot write {self._path}: {error}") from error
 
@@ -147,7 +147,7 @@ class ZooKeeperRecord:
         """Apply `writes` atomically if the record's znode is still at `seen`."""
         pinned = None if seen is None else (self._path, seen)
         try:
-            answers: tuple[Any, ...] = yield self._ask(Transaction(writes, pinned))
+            answers: tuple[Any, ...] = yield self._call(Transaction(writes, pinned))
         except AnswerLost as error:
             raise SaveUnknown(f"{self._path} may or may not have been written: {error}") from error
         except NotConnected as error:
@@ -158,8 +158,8 @@ class ZooKeeperRecord:
             ) from error
         return answers
 
-    def _ask(self, request: Request, wait: float = 0.0) -> Question:
-        return Question(request, self._client.answer_seconds, wait)
+    def _call(self, request: Request, wait: float = 0.0) -> Call:
+        return Call(request, self._client.request_timeout, wait)
 
 
 # A simulated scheduler's part in the election; the rules are those of `cluster/election.py`.
@@ -219,7 +219,7 @@ class Election:
             request = next(poll)
             while True:
                 try:
-                    answer = yield from self._ask(request)
+                    answer = yield from self._execute(request)
                 except EtcdMesosError as error:
                     request = poll.throw(error)
                 else:
@@ -228,21 +228,21 @@ class Election:
             pause: float = end.value
             return pause
 
-    def _ask(self, request: rules.ElectionRequest) -> Steps[Any]:
+    def _execute(self, request: rules.ElectionRequest) -> Steps[Any]:
         """Carry out a request of the election rules in ZooKeeper, and return its result."""
         match request:
             case rules.ListContenders(seconds=seconds):
-                return (yield Question(Children(self._path), seconds))
+                return (yield Call(Children(self._path), seconds))
             case rules.ReadSession(name=name, seconds=seconds):
-                stat = yield Question(Exists(f"{self._path}/{name}"), seconds)
+                stat = yield Call(Exists(f"{self._path}/{name}"), seconds)
                 return None if stat is None else stat.owner
             case rules.ReadSchedulerName(name=name, seconds=seconds):
                 try:
-                    znode = yield Question(Get(f"{self._path}/{name}"), seconds)
+                    znode = yield Call(Get(f"{self._path}/{name}"), seconds)
                 except NoNode:
                     return None
                 return znode.data.decode()
             case rules.JoinQueue():
                 create = Create(f"{self._path}/{self._name}-", self._name.encode(), True, True)
-                yield Question(Transaction((create,)), self._client.answer_seconds)
+                yield Call(Transaction((create,)), self._client.request_timeout)
                 return None

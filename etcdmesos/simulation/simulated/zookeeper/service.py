@@ -27,7 +27,7 @@ __all__ = [
 ADDRESS = ("zookeeper", 2181)
 EXPIRED = "the session has expired"
 """The response to a Connect whose session no longer exists."""
-SECONDS = (0.001, 0.004)
+WRITE_SECONDS = (0.001, 0.004)
 """The range of the time until a write is durable on a quorum of the servers."""
 
 
@@ -157,7 +157,7 @@ class Tree:
     _next_sequence: dict[str, int] = field(factory=dict)
     """The number of children ever created under each path, which is its next sequence number."""
 
-    def answer(self, request: Request, session: int) -> Any:
+    def execute(self, request: Request, session: int) -> Any:
         """Execute a session's request and return the result.  Raises Refusal."""
         if isinstance(request, Transaction):
             return self._run_transaction(request, session)
@@ -190,7 +190,7 @@ class Tree:
     def _run_transaction(self, transaction: Transaction, session: int) -> tuple[Any, ...]:
         if transaction.pinned is not None:
             path, stat = transaction.pinned
-            if self.answer(Exists(path), session) != stat:
+            if self.execute(Exists(path), session) != stat:
                 raise BadVersion(path)
         old_znodes, old_sequences = dict(self.znodes), dict(self._next_sequence)
         try:
@@ -253,7 +253,7 @@ class _Session:
     timeout: float
     connection: End
     changed: Callable[[], None]
-    heard: float
+    last_heard_at: float
     busy_until: float = 0.0
 
 
@@ -278,22 +278,22 @@ class ZooKeeper:
 
     def __attrs_post_init__(self) -> None:
         endpoint, port = ADDRESS
-        self.network.add_party(endpoint)
+        self.network.add_endpoint(endpoint)
         self.network.listen(endpoint, port, self)
 
     # Faults
 
-    def go_away(self) -> None:
+    def stop_servers(self) -> None:
         """Make the ensemble unavailable, and close all connections."""
         self.available = False
         for session in self._sessions.values():
             session.connection.close()
 
-    def come_back(self) -> None:
+    def start_servers(self) -> None:
         """Make the ensemble available, and give every session a full timeout to reconnect."""
         self.available = True
         for session in self._sessions.values():
-            session.heard = self.network.clock.now
+            session.last_heard_at = self.network.clock.now
 
     def expire_sessions_of(self, client: int) -> None:
         """Expire a client's sessions now, as if the servers' clocks ran faster than its own."""
@@ -334,10 +334,10 @@ class ZooKeeper:
             session.connection.close()
         session.connection = request.end
         session.changed = request.changed
-        session.heard = now
+        session.last_heard_at = now
         exchange.reply(session.number)
 
-    def ask(
+    def handle_request(
         self, session_id: int, connection: End, request: Request, done: Callable[[Any], None]
     ) -> None:
         """Queue a request behind the session's earlier ones.  `done` is called at the client."""
@@ -345,10 +345,10 @@ class ZooKeeper:
         if session is None:
             return
         now = self.network.clock.now
-        session.heard = now
+        session.last_heard_at = now
         seconds = self.stall
         if isinstance(request, Transaction):
-            minimum, maximum = SECONDS
+            minimum, maximum = WRITE_SECONDS
             seconds += minimum + (maximum - minimum) * self.random.random()
         session.busy_until = max(session.busy_until, now + seconds)
         self.network.clock.call_at(
@@ -374,7 +374,7 @@ class ZooKeeper:
         if session.number not in self._sessions:
             return
         clock = self.network.clock
-        due = session.heard + session.timeout
+        due = session.last_heard_at + session.timeout
         if due > clock.now or not self.available:
             clock.call_at(
                 max(due, clock.now + session.timeout / 2), self._expire_if_silent, session
@@ -413,7 +413,7 @@ class ZooKeeper:
     def _execute(self, session: _Session, request: Request) -> Any:
         """Execute a request, set or fire watches, and return the result or the Refusal."""
         try:
-            answer = self.tree.answer(request, session.number)
+            answer = self.tree.execute(request, session.number)
         except Refusal as refusal:
             return refusal
         if isinstance(request, Children):

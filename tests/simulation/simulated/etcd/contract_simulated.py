@@ -111,7 +111,7 @@ class Simulated:
     def switch_users(self, number: int, on: bool) -> None:
         root = evolve(self.world.asking(self.timeout), user=True)
         url = f"http://h{number}:2379"
-        assert self.world.ask(lambda done: root.switch_users(url, on, done)) is None
+        assert self.world.ask(lambda done: root.set_auth_enabled(url, on, done)) is None
 
     def snapshot(self, number: int) -> object:
         return self._ask(number, "snapshot")
@@ -119,7 +119,7 @@ class Simulated:
     def restore(self, snapshot: object, number: int, token: str, *, bump: int = 0) -> None:
         assert isinstance(snapshot, Snapshot)
         name = f"h{number}"
-        if name not in self.world.network.parties:
+        if name not in self.world.network.endpoints:
             self.world.hosts.add(name)
         directory = restore(
             snapshot,
@@ -133,7 +133,7 @@ class Simulated:
 
     def copy_data(self, number: int, to: int) -> None:
         name = f"h{to}"
-        if name not in self.world.network.parties:
+        if name not in self.world.network.endpoints:
             self.world.hosts.add(name)
         directory = self.world.hosts[f"h{number}"].disk.read("/data")
         assert isinstance(directory, DataDirectory)

@@ -188,7 +188,7 @@ class Schedule:
             host.power_on()
 
     def cut(self) -> None:
-        parties = self.world.network.parties
+        parties = self.world.network.endpoints
         a, b = self.random.choice(parties), self.random.choice(parties)
         if self.random.random() < 0.3:
             self.world.network.isolate(a)

@@ -23,7 +23,7 @@ class World:
         self.clock = Clock()
         self.network = Network(self.clock, self.random)
         self.hosts = Hosts(self.clock, self.network, self.random)
-        self.network.add_party("client")
+        self.network.add_endpoint("client")
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
         self.client = EtcdClient(self.network, "client")
         self.trace: list[str] = []
@@ -48,7 +48,7 @@ class World:
     def start(self, number: int, initial: Sequence[int] = (), **more: Any) -> EtcdProcess:
         """Start member `number`, once or again."""
         name = f"h{number}"
-        if name not in self.network.parties:
+        if name not in self.network.endpoints:
             self.hosts.add(name)
         options = self.options(number, initial, **more)
         process = self.etcd.start(self.hosts[name], options, self.version)

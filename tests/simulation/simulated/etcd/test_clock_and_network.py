@@ -28,7 +28,7 @@ class Echo:
 def network() -> Network:
     network = Network(Clock(), Random(1))
     for party in ("a", "b", "c"):
-        network.add_party(party)
+        network.add_endpoint(party)
     return network
 
 
@@ -107,7 +107,7 @@ def test_partitions_and_isolation(network: Network) -> None:
     assert network.connected("a", "b")
     assert not network.connected("a", "c")
     with pytest.raises(ImpossibleWorld):
-        network.add_party("a")
+        network.add_endpoint("a")
 
 
 def test_calls_end_once_in_an_answer_or_in_how_they_failed(network: Network) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from etcdmesos.adapters.stores.memory import MemoryPlace, MemoryStore
+from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
@@ -76,9 +76,9 @@ class Sharing:
             self.clock,
             CONTROLLER.step,
             CONTROLLER.start(settings),
-            Immediate(MemoryStore(MemoryPlace())),
+            Immediate(MemoryStore(MemoryBackend())),
         )
-        self.network.add_party(name)
+        self.network.add_endpoint(name)
         gang.attach(self.mesos.scheduler_port(name, gang.post, FrameworkInfo(name=name)))
         gang.start(TimerFired())
         self.gangs.append(gang)

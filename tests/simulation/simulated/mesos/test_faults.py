@@ -40,9 +40,9 @@ class Trouble:
             lambda: mesos.kill_executor(self._task()),
             lambda: mesos.repeat_update(agent(), self._task()),
             lambda: world.executors.kill_etcd(self._task()),
-            lambda: network.cut(*self.random.sample(network.parties, 2)),
-            lambda: network.cut(*self.random.sample(network.parties, 2), one_way=True),
-            lambda: network.isolate(self.random.choice(network.parties)),
+            lambda: network.cut(*self.random.sample(network.endpoints, 2)),
+            lambda: network.cut(*self.random.sample(network.endpoints, 2), one_way=True),
+            lambda: network.isolate(self.random.choice(network.endpoints)),
             network.heal_all,
             self._bad_lines,
             lambda: world.scheduler.pause(),
@@ -108,7 +108,7 @@ def test_any_sequence_of_faults_leaves_a_mesos_that_could_exist(seed: int) -> No
 def whole(world: Together) -> bool:
     """All agents are registered, and the scheduler is subscribed."""
     mesos = world.mesos
-    registered = [agent for agent in mesos.master.books.agents.values() if agent.connected]
+    registered = [agent for agent in mesos.master.records.agents.values() if agent.connected]
     return len(registered) == len(mesos.agents) and world.scheduler.model.mesos.subscribed
 
 

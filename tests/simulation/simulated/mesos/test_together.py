@@ -45,7 +45,9 @@ def test_an_executor_that_was_killed_takes_its_etcd_along_and_leaves_its_data() 
     world.run(0.2)  # soon it goes on from that data
     assert len(world.etcd.processes) == 2
     assert world.phase == "degraded"
-    agent = next(disk for disk in world.mesos.disks.values() if executor in disk.ended)
+    agent = next(
+        disk for disk in world.mesos.disks.values() if executor in disk.completed_executors
+    )
     kept = agent.host.disk.read(f"{executor.sandbox}/data/{member.name}")
     assert isinstance(kept, DataDirectory)
     assert not kept.empty

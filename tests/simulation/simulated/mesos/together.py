@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.adapters.stores.memory import MemoryPlace, MemoryStore
+from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import MemberProbed, ProgressMade
@@ -74,7 +74,7 @@ class Together:
         self.hosts = Hosts(self.clock, self.network, self.random)
         for number in range(1, agents + 1):
             self.hosts.add(f"10.0.0.{number}")
-        self.network.add_party(SCHEDULER)
+        self.network.add_endpoint(SCHEDULER)
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
         self.executors = ExecutorHosts(self.etcd, "3.5.30")
         self.mesos = SimulatedMesos(
@@ -91,7 +91,7 @@ class Together:
             cluster_size=size,
             artifacts=Artifacts(executor_uri="http://s/e", etcd_uri="http://s/b", etcd_sha256="0"),
         )
-        self.place = MemoryPlace()
+        self.place = MemoryBackend()
         self.mesos.start()
         self.start_scheduler()
 

@@ -29,7 +29,7 @@ class Stand:
         self.clock = Clock()
         self.network = Network(self.clock, Random(1))
         self.service = ZooKeeper(self.network, Random(1), lambda *_: None)
-        self.service.tree.answer(Transaction((Create(PATH),)), session=0)
+        self.service.tree.execute(Transaction((Create(PATH),)), session=0)
         self._channels = Channels(self.network)
         self.count = 0
 
@@ -46,7 +46,7 @@ class Contender:
 
     def __init__(self, stand: Stand, channels: Channels, number: int) -> None:
         self.host = f"host-{number}"
-        stand.network.add_party(self.host)
+        stand.network.add_endpoint(self.host)
         self.clock = ProcessClock(stand.clock)
         self.client = Client(stand.service, channels, self.clock, self.host, number, SESSION)
         self._heard: list[Event] = []
@@ -117,9 +117,9 @@ def test_a_short_cut_only_suspends() -> None:
 
 def test_sessions_outlive_servers_that_are_away() -> None:
     stand, first, second = two()
-    stand.service.go_away()
+    stand.service.stop_servers()
     stand.run(1.0)
-    stand.service.come_back()
+    stand.service.start_servers()
     stand.run(2.0)
     assert first.heard() == [LeadershipSuspended, LeadershipGained]
     assert second.heard() == []
@@ -130,7 +130,7 @@ def test_who_stood_still_learns_of_it_by_its_own_clock() -> None:
     first.clock.stop()
     stand.run(60.0)
     assert (first.heard(), second.heard()) == ([], [LeadershipGained])
-    first.clock.go_on()
+    first.clock.resume()
     assert first.heard() == [LeadershipLost]
     stand.run(2.0)
     assert first.heard() == [LeaderSeen]

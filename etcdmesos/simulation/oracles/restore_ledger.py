@@ -13,26 +13,26 @@ from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestoreStage
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.facts import DataRestored, MomentBuilt, Released, Stepped
+from etcdmesos.simulation.facts import CommandSent, DataRestored, SnapshotBuilt, Stepped
 
 __all__ = [
-    "TOLD_OF_RESTORES",
-    "Attempt",
-    "BackupBooks",
-    "Grown",
-    "LogBooks",
-    "RestoreBooks",
-    "backup_order",
+    "RESTORE_EVENTS",
+    "Ancestry",
+    "BackupLedger",
+    "ChangeLogLedger",
+    "RestoreAttempt",
+    "RestoreLedger",
+    "decode_backup_command",
     "is_regular",
-    "under_way",
+    "restore_in_progress",
 ]
 
 
-TOLD_OF_RESTORES = (BackupChecked, RestoreAsked)
+RESTORE_EVENTS = (BackupChecked, RestoreAsked)
 
 
 @frozen
-class Grown:
+class Ancestry:
     """The origin of the data of a cluster that a reseed or restore has created."""
 
     base: int
@@ -40,7 +40,7 @@ class Grown:
 
 
 @frozen
-class Attempt:
+class RestoreAttempt:
     """A saved restore, and the member on which it runs."""
 
     restore: Restore
@@ -48,130 +48,132 @@ class Attempt:
 
 
 @define
-class RestoreBooks:
+class RestoreLedger:
     """The restores of all scheduler processes."""
 
-    counting: dict[str, Manifest] = field(factory=dict)
+    verified_backups: dict[str, Manifest] = field(factory=dict)
     """The backups that were intact when their manifest was written, by name."""
     checked: dict[int, set[str]] = field(factory=dict)
     """The SHA-256 of the snapshots that each scheduler process has read back intact."""
-    asked: set[int] = field(factory=set)
+    requested: set[int] = field(factory=set)
     """The scheduler processes that have received a restore request."""
     later_flags: set[Source] = field(factory=set)
     """The operator has restarted the schedulers with these values of -restore-from."""
-    asked_over_living: dict[int, int] = field(factory=dict)
+    rollback_requests: dict[int, int] = field(factory=dict)
     """The highest acknowledged revision at each scheduler's last rollback request."""
-    set_back: set[int] = field(factory=set)
+    rollbacks: set[int] = field(factory=set)
     """The generations that were made from a backup while old members were still running."""
     lost: tuple[Member, ...] = ()
     """The members of the cluster that was lost, as they were when the last restore began."""
-    attempts: dict[int, Attempt] = field(factory=dict)
+    attempts: dict[int, RestoreAttempt] = field(factory=dict)
     """The attempts by generation."""
     restored: dict[int, DataRestored] = field(factory=dict)
     """The snapshot that an executor really restored for each generation."""
-    grown: dict[int, Grown] = field(factory=dict)
+    ancestry: dict[int, Ancestry] = field(factory=dict)
     """The ancestry of each generation that did not start empty."""
-    in_force: set[int] = field(factory=set)
+    ever_current: set[int] = field(factory=set)
     """The generations that have been current at some time."""
 
-    def heard(self, process: int, fact: Stepped, acknowledged: int) -> None:
+    def note_event(self, process: int, fact: Stepped, acknowledged_revision: int) -> None:
         """Note a checked backup or a restore request that a scheduler process has received."""
         event = fact.event
         if isinstance(event, BackupChecked):
             self.checked.setdefault(process, set()).add(event.point.sha256)
         elif isinstance(event, RestoreAsked):
-            self.asked.add(process)
+            self.requested.add(process)
             # The scheduler rejects a second request while it prepares the first.
             if event.over_living and fact.before.pending_rollback() is None:
-                self.asked_over_living[process] = acknowledged
+                self.rollback_requests[process] = acknowledged_revision
 
-    def stored(self, before: Record | None, after: Record) -> None:
+    def note_save(self, before: Record | None, after: Record) -> None:
         """Note the attempt in a saved record, and the ancestry of a new generation."""
-        self.in_force.add(after.generation)
+        self.ever_current.add(after.generation)
         restore = after.restore
-        if restore is not None and under_way(before) is None:
+        if restore is not None and restore_in_progress(before) is None:
             self.lost = after.lost_members
         if restore is not None and restore.stage in (RestoreStage.FETCHING, RestoreStage.SEEDING):
             member = after.members[0].name if after.members else ""
-            self.attempts.setdefault(restore.generation, Attempt(restore, member))
+            self.attempts.setdefault(restore.generation, RestoreAttempt(restore, member))
         if before is None or before.generation == after.generation:
             return
         attempt = before.reseed or before.restore
         if attempt is not None and attempt.point is not None:
             point = attempt.point
             if before.reseed is not None:
-                self.set_back.add(after.generation)
+                self.rollbacks.add(after.generation)
             own_backup = origin_in(point.name) == origin_of(after.framework_id)
             base = generation_in(point.name) if own_backup else 0
-            self.grown[after.generation] = Grown(base)
+            self.ancestry[after.generation] = Ancestry(base)
         elif before.reseed is not None and after.reseeds:
-            self.grown[after.generation] = Grown(before.generation)
+            self.ancestry[after.generation] = Ancestry(before.generation)
 
-    def inherit(self, other: RestoreBooks) -> None:
+    def inherit(self, other: RestoreLedger) -> None:
         """Take over what another framework's ledger knows of the target and the schedulers."""
-        self.counting = other.counting
+        self.verified_backups = other.verified_backups
         self.checked = other.checked
-        self.asked = other.asked
+        self.requested = other.requested
 
     def from_a_backup(self, generation: int) -> bool:
         """Return whether the cluster of that generation was made from a backup."""
-        return generation in self.attempts or generation in self.set_back
+        return generation in self.attempts or generation in self.rollbacks
 
     def restored_since(self, generation: int) -> bool:
         """Return whether the cluster of a later generation was made from a backup."""
-        return any(other > generation for other in self.grown if self.from_a_backup(other))
+        return any(other > generation for other in self.ancestry if self.from_a_backup(other))
 
 
-def under_way(record: Record | None) -> Restore | None:
+def restore_in_progress(record: Record | None) -> Restore | None:
     """Return the record's restore, or None if it has none or has abandoned it."""
     restore = record.restore if record is not None else None
     return None if restore is None or restore.stage is RestoreStage.FAILED else restore
 
 
 @define
-class BackupBooks:
+class BackupLedger:
     """The backups of all scheduler processes."""
 
-    floors: dict[int, int] = field(factory=dict)
+    min_revision_by_process: dict[int, int] = field(factory=dict)
     """The highest published revision when each scheduler process last prepared an upload."""
-    floor_of: dict[str, int] = field(factory=dict)
+    min_revision_by_backup: dict[str, int] = field(factory=dict)
     """That revision for each backup that was requested from an executor, by name."""
-    kept: set[str] = field(factory=set)
+    from_kept_snapshots: set[str] = field(factory=set)
     """The names of the backups that upload an existing snapshot from a sandbox."""
-    under_way: dict[int, str] = field(factory=dict)
+    in_progress: dict[int, str] = field(factory=dict)
     """The backup that each scheduler has requested, and neither verified nor abandoned."""
     survivors: set[str] = field(factory=set)
     """The names of the verified backups that are marked as taken without a quorum."""
 
-    def released(self, fact: Released, record: Record | None) -> None:
+    def note_command(self, fact: CommandSent, record: Record | None) -> None:
         """Note a command that prepares, starts or abandons a backup.  `record` is its sender's."""
         process = fact.process
         command = fact.command
         if isinstance(command, PrepareUpload):
-            self.floors[process] = _min_backup_revision(record)
+            self.min_revision_by_process[process] = _min_backup_revision(record)
         elif isinstance(command, AbandonBackup):
-            self.over(process, command.name)
-        elif (backup := backup_order(command)) is not None:
-            self.floor_of.setdefault(backup.name, self.floors.get(process, 0))
-            self.under_way[process] = backup.name
+            self.note_finished(process, command.name)
+        elif (backup := decode_backup_command(command)) is not None:
+            self.min_revision_by_backup.setdefault(
+                backup.name, self.min_revision_by_process.get(process, 0)
+            )
+            self.in_progress[process] = backup.name
             if isinstance(backup, orders.BackupKept):
-                self.kept.add(backup.name)
+                self.from_kept_snapshots.add(backup.name)
 
-    def over(self, process: int, name: str) -> None:
+    def note_finished(self, process: int, name: str) -> None:
         """Note that the backup is no longer in progress."""
-        if self.under_way.get(process) == name:
-            del self.under_way[process]
+        if self.in_progress.get(process) == name:
+            del self.in_progress[process]
 
 
 @define
-class LogBooks:
+class ChangeLogLedger:
     """The history of the change log."""
 
     empty_at: dict[str, list[float]] = field(factory=dict)
     """The times at which empty segments arrived in each backup's folder."""
     backed_up_at: list[float] = field(factory=list)
     forced_open: bool = False
-    built: dict[str, MomentBuilt] = field(factory=dict)
+    built: dict[str, SnapshotBuilt] = field(factory=dict)
     """The snapshots that were built for restores, by SHA-256."""
 
 
@@ -180,7 +182,7 @@ def is_regular(backup: Manifest) -> bool:
     return not (backup.survivor or backup.leftover)
 
 
-def backup_order(command: Command) -> orders.Backup | None:
+def decode_backup_command(command: Command) -> orders.Backup | None:
     """Return the executor's backup command inside `command`, or None.  Exports do not count."""
     if not isinstance(command, SendMessage):
         return None

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.raft import Raft
 
 
-__all__ = ["Link", "Links", "Role", "Surroundings", "Timing", "reachable"]
+__all__ = ["Link", "Links", "RaftRuntime", "Role", "Timing", "reachable"]
 
 
 class Role(enum.Enum):
@@ -41,7 +41,7 @@ class Timing:
     election: float = 1.0
 
 
-class Surroundings(Protocol):
+class RaftRuntime(Protocol):
     """The services that raft needs from the process that runs it."""
 
     clock: Clock
@@ -74,19 +74,19 @@ class Surroundings(Protocol):
         """Save the current log and hard state to disk, then call `callback`."""
         ...
 
-    def applied(self, index: int, entry: Entry, result: Any) -> None:
+    def on_applied(self, index: int, entry: Entry, result: Any) -> None:
         """Handle an entry that raft has just applied."""
         ...
 
-    def elected(self) -> None:
+    def on_elected(self) -> None:
         """Handle this member's election as leader."""
         ...
 
-    def changed(self) -> None:
+    def on_role_changed(self) -> None:
         """Handle a change of this member's role or leader, which may affect all timers."""
         ...
 
-    def snapshot_installed(self) -> None:
+    def on_snapshot_installed(self) -> None:
         """Handle a leader's snapshot, which has replaced the state and the member list."""
         ...
 
@@ -128,7 +128,7 @@ class Links:
         """Return the link to a peer, or None if it is down."""
         return self._links.get(peer_id)
 
-    def learn(self, members: Iterable[Member]) -> None:
+    def update_addresses(self, members: Iterable[Member]) -> None:
         """Store the peer URLs of `members`, forget removed peers, and recompute the links."""
         process = self._process
         for member in members:
@@ -138,7 +138,7 @@ class Links:
             self.addresses.pop(peer_id, None)
         process.world.relink()
 
-    def knows(self, other: EtcdProcess) -> bool:
+    def has_address_of(self, other: EtcdProcess) -> bool:
         """Return whether this process knows the peer URL of `other`, and so can dial it."""
         return other.options.peer_url in self.addresses.get(other.member_id, ())
 
@@ -195,5 +195,5 @@ def reachable(a: EtcdProcess, b: EtcdProcess) -> bool:
         not a.paused
         and not b.paused
         and a.world.network.connected(a.host.name, b.host.name)
-        and (a.links.knows(b) or b.links.knows(a))
+        and (a.links.has_address_of(b) or b.links.has_address_of(a))
     )

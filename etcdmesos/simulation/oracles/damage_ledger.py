@@ -13,20 +13,20 @@ from etcdmesos.cluster.state.events import MembersHashed, ReseedAsked
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.simulation import facts as f
-from etcdmesos.simulation.oracles.told import Told
+from etcdmesos.simulation.oracles.knowledge import SchedulerKnowledge
 
-__all__ = ["DamageBooks"]
+__all__ = ["DamageLedger"]
 
 
 @define
-class DamageBooks:
+class DamageLedger:
     """The corruption in all clusters of a world.  Members are etcd IDs unless stated otherwise."""
 
     present: dict[str, f.DamageChanged] = field(factory=dict)
     """The current damage of each cluster."""
-    ever: set[str] = field(factory=set)
+    ever_damaged: set[str] = field(factory=set)
     """Members that have had a wrong value."""
-    spread: set[str] = field(factory=set)
+    majority_damaged: set[str] = field(factory=set)
     """Clusters in which a majority of the voters has had the same wrong values."""
     at_comparison: dict[int, set[str]] = field(factory=dict)
     """A copy of `ever_damaged` from each scheduler's last comparison, if CORRUPT was
@@ -40,34 +40,36 @@ class DamageBooks:
     """The members that were marked as corrupt when the last backup began."""
     removed_at: dict[str, float] = field(factory=dict)
     """When the removal of a marked member was first asked for."""
-    accepted: set[str] = field(factory=set)
+    requested_seeds: set[str] = field(factory=set)
     """The names of members that an operator has asked to reseed from."""
 
-    def voters(self, cluster: str) -> set[str]:
+    def damaged_voters(self, cluster: str) -> set[str]:
         """Return the cluster's voters that have a wrong value now."""
         fact = self.present.get(cluster)
         return set() if fact is None else fact.damage.keys() & fact.voters
 
-    def changed(self, fact: f.DamageChanged) -> None:
+    def note_damage(self, fact: f.DamageChanged) -> None:
         """Note which members have wrong values, and whether a majority has the same ones."""
         self.present[fact.cluster] = fact
-        self.ever |= fact.damage.keys()
-        voters_per_damage = Counter(fact.damage[voter] for voter in self.voters(fact.cluster))
+        self.ever_damaged |= fact.damage.keys()
+        voters_per_damage = Counter(
+            fact.damage[voter] for voter in self.damaged_voters(fact.cluster)
+        )
         if has_quorum(max(voters_per_damage.values(), default=0), len(fact.voters)):
-            self.spread.add(fact.cluster)
+            self.majority_damaged.add(fact.cluster)
 
-    def stepped(self, fact: f.Stepped) -> None:
+    def note_step(self, fact: f.Stepped) -> None:
         """Note the members' hashes, or an operator's request for a reseed."""
         if isinstance(fact.event, MembersHashed) and len(fact.event.hashes) > 1:
             self.hashes[fact.process] = fact.event.hashes
         if isinstance(fact.event, ReseedAsked):
-            self.accepted.add(fact.event.member)
+            self.requested_seeds.add(fact.event.member)
 
-    def released(self, fact: f.Released, knowledge: Told) -> None:
+    def note_command(self, fact: f.CommandSent, knowledge: SchedulerKnowledge) -> None:
         """Note the damage or marks at the time of a comparison, a backup or a removal."""
         command = fact.command
         if isinstance(command, HashMembers) and knowledge.corrupt_alarms():
-            self.at_comparison[fact.process] = set(self.ever)
+            self.at_comparison[fact.process] = set(self.ever_damaged)
         elif isinstance(command, HashMembers):
             self.at_comparison.pop(fact.process, None)
         elif isinstance(command, PrepareUpload):
@@ -80,6 +82,6 @@ class DamageBooks:
         self.marked = {member.id: member.name for member in members if member.corrupt}
         self.removed_at = {key: at for key, at in self.removed_at.items() if key in self.marked}
 
-    def stored(self, record: Record) -> None:
+    def note_save(self, record: Record) -> None:
         """Note the members that a saved record marks as corrupt."""
         self.marked |= {member.id: member.name for member in record.members if member.corrupt}

@@ -8,7 +8,7 @@ from etcdmesos.simulation import facts as f
 
 
 @define
-class ProxyBooks:
+class ProxyLedger:
     """The IDs of the clusters that the proxy has served, and of those that it should serve."""
 
     committed: list[str] = field(factory=list)

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.process import Json, Like, Stream, Timer
-from etcdmesos.local_mesos.model.resources import EVERYBODY, Resources
-from etcdmesos.local_mesos.model.tasks import Key, Task, capable
+from etcdmesos.local_mesos.model.process import Json, JsonView, Stream, Timer
+from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources
+from etcdmesos.local_mesos.model.tasks import Key, Task, has_capability
 from etcdmesos.mesos.offers import Unavailability
 
 COMPLETED_TASKS_MAX = 1000
@@ -31,7 +31,7 @@ VERSION: Json = {
 # The operator API puts the same fields in another order.
 VERSION_INFO: Json = {"version": VERSION["version"], **VERSION}
 
-CAPABILITIES = [
+AGENT_CAPABILITIES = [
     "MULTI_ROLE",
     "HIERARCHICAL_ROLE",
     "RESERVATION_REFINEMENT",
@@ -79,38 +79,38 @@ class Framework:
     unregistered_time: float = 0.0
     suppressed: set[str] = field(default_factory=set)
     """The roles in which the framework has suppressed offers."""
-    offered: int = 0
+    offer_count: int = 0
     """The number of offers that the framework has received."""
     filters: dict[tuple[str, str], list[Filter]] = field(default_factory=dict)
     """The offer filters, by agent ID and role."""
     completed: list[Task] = field(default_factory=list)
     unreachable: dict[str, Task] = field(default_factory=dict)
-    failover: Timer | None = None
+    failover_timer: Timer | None = None
 
     def __post_init__(self) -> None:
-        self.describe(self.info)
+        self.update_info(self.info)
 
     @property
     def connected(self) -> bool:
         """Return whether a scheduler is subscribed."""
         return self.stream is not None
 
-    def capable(self, capability: str) -> bool:
+    def has_capability(self, capability: str) -> bool:
         """Return whether the framework subscribed with this capability."""
-        return capable(self.info, capability)
+        return has_capability(self.info, capability)
 
-    def describe(self, info: Json) -> None:
+    def update_info(self, info: Json) -> None:
         """Store the FrameworkInfo, and read its `roles`, or its `role` without MULTI_ROLE."""
         self.info = info
-        multi_role = self.capable("MULTI_ROLE")
-        self.roles = info.get("roles", []) if multi_role else [info.get("role", EVERYBODY)]
+        multi_role = self.has_capability("MULTI_ROLE")
+        self.roles = info.get("roles", []) if multi_role else [info.get("role", UNRESERVED_ROLE)]
 
     def send(self, kind: str, body: Json | None = None) -> None:
         """Send an event to the scheduler.  The event is lost if the framework is disconnected."""
         if self.stream is not None:
             self.stream.send({"type": kind} if body is None else {"type": kind, kind.lower(): body})
 
-    def for_operator(self) -> Json:
+    def to_operator_json(self) -> Json:
         """Return the framework in the format of the v1 operator API."""
         reregistered_time = self.reregistered_time or self.registered_time
         return {
@@ -123,7 +123,7 @@ class Framework:
             "unregistered_time": {"nanoseconds": int(self.unregistered_time * 1e9)},
         }
 
-    def complete(self, task: Task) -> None:
+    def add_completed_task(self, task: Task) -> None:
         """Add a task to the bounded history of completed tasks."""
         self.completed.append(task)
         del self.completed[:-COMPLETED_TASKS_MAX]
@@ -136,25 +136,25 @@ class AgentRecord:
     id: str
     info: Json
     pid: str
-    life: int
+    run_number: int
     total: Resources
     stream: Stream
     registered_time: float
     reregistered_time: float | None = None
     connected: bool = True
     tasks: dict[Key, Task] = field(default_factory=dict)
-    executors: dict[Key, tuple[Like, str]] = field(default_factory=dict)
+    executors: dict[Key, tuple[JsonView, str]] = field(default_factory=dict)
     """The ExecutorInfo and the role of each executor."""
-    kill_when_back: list[Key] = field(default_factory=list)
+    pending_kills: list[Key] = field(default_factory=list)
     unanswered_pings: int = 0
-    free: Resources | None = None
+    cached_available: Resources | None = None
     """The cached result of `MasterRecords.available`.  Set it to None to invalidate it."""
 
     @property
     def hostname(self) -> str:
         return str(self.info["hostname"])
 
-    def for_operator(self) -> Json:
+    def to_operator_json(self) -> Json:
         """Return the agent in the format of the v1 operator API."""
         return {
             "agent": {
@@ -164,8 +164,8 @@ class AgentRecord:
                 "version": VERSION["version"],
                 "pid": self.pid,
                 "registered_time": {"nanoseconds": int(self.registered_time * 1e9)},
-                "total_resources": resources.render(self.total, role=EVERYBODY),
-                "capabilities": [{"type": name} for name in CAPABILITIES],
+                "total_resources": resources.render(self.total, role=UNRESERVED_ROLE),
+                "capabilities": [{"type": name} for name in AGENT_CAPABILITIES],
             }
         }
 
@@ -185,7 +185,7 @@ class AgentRecord:
 
 
 @dataclass(frozen=True)
-class Departed:
+class RegistryEntry:
     """The registry's entry for an admitted, unreachable or gone agent."""
 
     info: Json
@@ -197,10 +197,10 @@ class Departed:
 class Registry:
     """The state that survives a master failover: Mesos' registry, and injected conditions."""
 
-    admitted: dict[str, Departed] = field(default_factory=dict)
+    admitted: dict[str, RegistryEntry] = field(default_factory=dict)
     """The admitted agents, by agent ID like the next two fields."""
-    unreachable: dict[str, Departed] = field(default_factory=dict)
-    gone: dict[str, Departed] = field(default_factory=dict)
+    unreachable: dict[str, RegistryEntry] = field(default_factory=dict)
+    gone: dict[str, RegistryEntry] = field(default_factory=dict)
     maintenance: dict[str, Unavailability] = field(default_factory=dict)
     """The maintenance schedule: each host's window of unavailability."""
     offered_elsewhere: set[str] = field(default_factory=set)
@@ -209,7 +209,7 @@ class Registry:
     """How many of the next launches the access control lists forbid."""
 
 
-class Books:
+class MasterRecords:
     """The in-memory state of one leading master."""
 
     def __init__(self, master_id: str, registry: Registry, now: float) -> None:
@@ -220,7 +220,7 @@ class Books:
         self.completed_frameworks: dict[str, Framework] = {}
         """The removed frameworks.  A failover loses them: the registry stores no frameworks."""
         self.agents: dict[str, AgentRecord] = {}
-        self.recovered: dict[str, Departed] = dict(registry.admitted)
+        self.recovered: dict[str, RegistryEntry] = dict(registry.admitted)
         """The registry's agents that have not yet reregistered or been marked unreachable."""
         self.offers: dict[str, Offer] = {}
         self._id_counters: dict[str, int] = {}
@@ -240,9 +240,9 @@ class Books:
 
     def available(self, agent: AgentRecord) -> Resources:
         """Return the agent's resources that are neither used nor offered."""
-        if agent.free is None:
-            agent.free = agent.total - agent.used() - self.offered(agent.id)
-        return agent.free
+        if agent.cached_available is None:
+            agent.cached_available = agent.total - agent.used() - self.offered(agent.id)
+        return agent.cached_available
 
     def offers_of(self, *, framework_id: str = "", agent_id: str = "") -> list[Offer]:
         """Return the outstanding offers, optionally only those of one framework or agent."""
@@ -252,7 +252,7 @@ class Books:
             if framework_id in ("", offer.framework_id) and agent_id in ("", offer.agent_id)
         ]
 
-    def held(self, framework: Framework) -> Resources:
+    def allocated(self, framework: Framework) -> Resources:
         """Return the resources that the framework uses or has on offer."""
         used = [agent.used(framework.id) for agent in self.agents.values()]
         offers = self.offers_of(framework_id=framework.id)
@@ -273,7 +273,7 @@ class Books:
                 return agent, task
         return None
 
-    def retire(self, framework: Framework) -> None:
+    def complete_framework(self, framework: Framework) -> None:
         """Move a framework to the completed ones."""
         self.frameworks.pop(framework.id, None)
         self.completed_frameworks[framework.id] = framework

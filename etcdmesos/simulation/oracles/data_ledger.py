@@ -6,7 +6,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.simulation import facts as f
 
-__all__ = ["Beginning", "Consent", "DataBooks"]
+__all__ = ["ClusterStart", "Consent", "DataLedger"]
 
 
 @frozen
@@ -14,14 +14,14 @@ class Consent:
     """An operator's request that may lose writes."""
 
     fact: f.LossAccepted
-    before: int
+    cluster_count: int
     """The number of clusters that had started.  The request covers only their writes."""
     announced: int
     """The position of the cluster that clients were directed to."""
 
 
 @frozen
-class Beginning:
+class ClusterStart:
     """How a cluster began."""
 
     fact: f.ClusterBegan
@@ -32,10 +32,10 @@ class Beginning:
 
 
 @define
-class DataBooks:
+class DataLedger:
     """The succession of clusters in one world, and the losses that the operator has accepted."""
 
-    clusters: dict[str, Beginning] = field(factory=dict)
+    clusters: dict[str, ClusterStart] = field(factory=dict)
     announced: f.ClusterAnnounced | None = None
     """The newest cluster that clients were directed to."""
     accepted: tuple[Consent, ...] = ()
@@ -52,13 +52,13 @@ class DataBooks:
         start = self.clusters.get(cluster)
         return start.position if start is not None else 0
 
-    def began(self, fact: f.ClusterBegan) -> None:
+    def note_cluster(self, fact: f.ClusterBegan) -> None:
         """Note a new cluster."""
-        self.clusters[fact.cluster] = Beginning(fact, len(self.clusters), self.accepted)
+        self.clusters[fact.cluster] = ClusterStart(fact, len(self.clusters), self.accepted)
         if not fact.seeded:
             self.revisions.clear()
 
-    def announce(self, fact: f.ClusterAnnounced) -> None:
+    def note_announcement(self, fact: f.ClusterAnnounced) -> None:
         """Note that a cluster has replaced all earlier ones, and expire the requests for that."""
         census = self.clusters[fact.cluster].fact.census
         self.rolled_back -= self.clusters[fact.cluster].fact.keys
@@ -66,9 +66,11 @@ class DataBooks:
             self.rolled_back |= census.undo | census.uncopyable
         self.announced = fact
         position = self.position(fact.cluster)
-        self.accepted = tuple(consent for consent in self.accepted if consent.before > position)
+        self.accepted = tuple(
+            consent for consent in self.accepted if consent.cluster_count > position
+        )
 
-    def accept(self, fact: f.LossAccepted) -> None:
+    def note_consent(self, fact: f.LossAccepted) -> None:
         """Note an operator's request that may lose writes, or its cancellation."""
         if fact.request == "restore -cancel":
             self.accepted = tuple(
@@ -82,7 +84,7 @@ class DataBooks:
         """Return whether an operator's request of this kind still applies."""
         return any(consent.fact.request == request for consent in self.accepted)
 
-    def is_given_up(self, write: f.WriteAcknowledged) -> bool:
+    def was_left_behind(self, write: f.WriteAcknowledged) -> bool:
         """Return whether the announced cluster started without this write of an earlier cluster.
 
         Either that loss was checked then, or the earlier cluster took the write while it was cut

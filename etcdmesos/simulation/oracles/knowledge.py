@@ -34,9 +34,9 @@ from etcdmesos.statemachine.step import (
     RecordLoaded,
 )
 
-RECONFIGURES = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
+MEMBERSHIP_COMMANDS = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 """Commands that change etcd's member list."""
-Reconfigures = c.AddLearner | c.PromoteLearner | c.RemoveMember
+MembershipCommand = c.AddLearner | c.PromoteLearner | c.RemoveMember
 FRESH_INTERVALS = 3
 """A member's response to a probe is valid for this many probe intervals."""
 STUCK_SECONDS = 5.0
@@ -46,7 +46,7 @@ STARTED = (TaskState.STARTING, TaskState.RUNNING)
 
 
 @frozen
-class Seen:
+class ProbeResponse:
     """A member's answer to a probe, and when it came."""
 
     at: float
@@ -54,81 +54,81 @@ class Seen:
 
 
 @define
-class Told:
+class SchedulerKnowledge:
     """What one scheduler process has learned from its events, and what it has requested."""
 
     now: float = 0.0
     """The process's clock at its last event."""
-    leads: bool = True
+    is_active: bool = True
     """Whether it is the elected scheduler.  Without an election, it always is."""
     failed_over: bool = False
     """Whether the master has reported that another scheduler of its framework subscribed."""
     catalogue: Catalogue | None = None
     """The last list of backups."""
-    listing_asked_at: float = float("inf")
+    catalogue_requested_at: float = float("inf")
     """When it first asked for that list."""
-    words: dict[str, Seen] = field(factory=dict)
+    current_probes: dict[str, ProbeResponse] = field(factory=dict)
     """The last answer of each member whose last probe was answered."""
-    refuse: set[str] = field(factory=set)
+    denying_access: set[str] = field(factory=set)
     """Members that are running, but denied access to their last probe."""
     reports: dict[str, Report] = field(factory=dict)
     """The last report from each task's executor."""
     seeding_at: float = 0.0
     """When this process last recorded that a seed is to start."""
-    signs_until: float = 0.0
+    quorum_possible_at: float = 0.0
     """The last time at which the process saw a sign of a quorum, or was unable to look for one.
 
     It can look only while at least one member is reachable.
     """
-    reached: set[str] = field(factory=set)
+    reachable_tasks: set[str] = field(factory=set)
     """Tasks whose executors can receive commands, according to their last status."""
-    asked_since_write: bool = False
+    change_sent_since_save: bool = False
     """Whether it has requested a membership change since it last saved the record."""
     subscribed: bool = False
     subscriptions: int = 0
-    heard: set[str] = field(factory=set)
+    reconciled_tasks: set[str] = field(factory=set)
     """Tasks whose status has arrived in this subscription."""
-    state: MasterState | None = None
+    master_state: MasterState | None = None
     """The master's state, if it was read in this subscription."""
     machines: tuple[MachineWindow, ...] = ()
     """The maintenance schedule, as last read."""
-    offered: set[str] = field(factory=set)
+    held_offers: set[str] = field(factory=set)
     """The offers of this subscription that were not used, declined or rescinded."""
-    dead: set[str] = field(factory=set)
+    reported_dead: set[str] = field(factory=set)
     """Tasks that Mesos, the operator or the record called terminal, or whose launch failed."""
-    proven: set[str] = field(factory=set)
+    proven_dead: set[str] = field(factory=set)
     """The reported dead tasks that have certainly exited, and are not just presumed gone."""
     abandoned: set[str] = field(factory=set)
     """Tasks whose agent has unregistered."""
     started: set[str] = field(factory=set)
-    serving: set[str] = field(factory=set)
+    served_tokens: set[str] = field(factory=set)
     """Tokens of generations of which a member was seen serving."""
     launched: set[str] = field(factory=set)
     alive: set[str] = field(factory=set)
     """Tasks whose last status in this subscription shows that they are alive."""
-    well: set[str] = field(factory=set)
+    healthy_tasks: set[str] = field(factory=set)
     """Tasks whose last status is TASK_RUNNING, and not unhealthy."""
-    asked: dict[str, float] = field(factory=dict)
+    last_kill_at: dict[str, float] = field(factory=dict)
     """The time of the last KILL for each task."""
-    asked_first: dict[str, float] = field(factory=dict)
-    away: dict[str, float] = field(factory=dict)
+    first_kill_at: dict[str, float] = field(factory=dict)
+    unreachable_since: dict[str, float] = field(factory=dict)
     """The time since which each unreachable task has been so."""
-    seen: dict[str, Seen] = field(factory=dict)
+    last_probes: dict[str, ProbeResponse] = field(factory=dict)
     """The last successful probe of each member."""
-    together: dict[str, float] = field(factory=dict)
+    in_quorum_at: dict[str, float] = field(factory=dict)
     """When a member was last seen as one of a quorum under one leader, and was not stuck."""
     stalled_since: dict[str, float] = field(factory=dict)
     """Since when each member's answers have shown a blocked database, or a lag without progress."""
     progress_at: float | None = None
-    progress_of: str = ""
+    progress_member: str = ""
     """The member through which the last test proposal was committed, at `progress_at`."""
     progress_failed_at: float | None = None
     """When a proposal first failed after the last one that was committed."""
-    listing: MemberList | None = None
+    member_list: MemberList | None = None
     """etcd's member list as last read."""
-    listing_stands: bool = False
+    member_list_current: bool = False
     """Whether no membership change has been in progress since that list was read."""
-    changing: Reconfigures | None = None
+    pending_change: MembershipCommand | None = None
     """The membership change that was requested and has no outcome yet."""
     rebuilt_epoch: int = 0
     """The epoch of the last record that this process has rebuilt."""
@@ -137,7 +137,7 @@ class Told:
 
     def saw_catch_up(self, learner: str) -> bool:
         """Return whether probes show that this learner ID has applied all the voters' commits."""
-        healths = [probe.health for probe in self.seen.values()]
+        healths = [probe.health for probe in self.last_probes.values()]
         learner_health = next((health for health in healths if health.member_id == learner), None)
         if learner_health is None:
             return False
@@ -153,16 +153,16 @@ class Told:
     def serving_ids(self, settings: Settings) -> set[str]:
         """Return the IDs of the members that recently responded as serving voters."""
         since = self.now - FRESH_INTERVALS * settings.probe_interval - 1e-6
-        healths = [probe.health for probe in self.seen.values() if probe.at >= since]
+        healths = [probe.health for probe in self.last_probes.values() if probe.at >= since]
         return {health.member_id for health in healths if health.serving_voter}
 
     def corrupt_alarms(self) -> set[str]:
         """Return the member IDs in the CORRUPT alarms that members have reported."""
-        alarms = (alarm for probe in self.seen.values() for alarm in probe.health.alarms)
+        alarms = (alarm for probe in self.last_probes.values() for alarm in probe.health.alarms)
         return {alarm.member_id for alarm in alarms if alarm.kind == CORRUPT}
 
 
-def hear(knowledge: Told, fact: f.Stepped, settings: Settings) -> None:
+def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Settings) -> None:
     """Update a scheduler's knowledge with the event that it has just processed."""
     event = fact.event
     before = fact.before
@@ -178,25 +178,29 @@ def hear(knowledge: Told, fact: f.Stepped, settings: Settings) -> None:
     elif isinstance(event, e.MemberProbed):
         _on_member_probed(knowledge, event, before, settings)
     elif isinstance(event, e.ProgressMade):
-        knowledge.progress_at = knowledge.signs_until = knowledge.now
-        knowledge.progress_of = event.member
+        knowledge.progress_at = knowledge.quorum_possible_at = knowledge.now
+        knowledge.progress_member = event.member
         knowledge.progress_failed_at = None
     elif isinstance(event, e.DeclareDeadAsked) and _request_accepted(fact):
         # The simulated operator declares members dead only after stopping them.
         ended = {status.task_id for status in declared_dead_statuses(before.record, event.members)}
-        knowledge.dead |= ended
-        knowledge.proven |= ended
+        knowledge.reported_dead |= ended
+        knowledge.proven_dead |= ended
     if isinstance(event, e.TaskUpdated) and event.status.dead:
         owner = before.record.member_of_task(event.status.task_id)
         if owner is not None:
-            knowledge.words.pop(owner.name, None)  # the probe says nothing about a later task
-        if no_quorum(before.record, _stopped_members(before.record, knowledge.proven)):
+            knowledge.current_probes.pop(
+                owner.name, None
+            )  # the probe says nothing about a later task
+        if lacks_quorum_without(
+            before.record, _stopped_members(before.record, knowledge.proven_dead)
+        ):
             knowledge.progress_at = None  # that commit is from before the quorum was lost
     elif isinstance(event, e.ExecutorSaid):
         stopped = _stopped_members(
-            before.record, knowledge.proven | _held_tasks(knowledge, before.record)
+            before.record, knowledge.proven_dead | _held_tasks(knowledge, before.record)
         )
-        if knowledge.progress_of in stopped and no_quorum(before.record, stopped):
+        if knowledge.progress_member in stopped and lacks_quorum_without(before.record, stopped):
             # The old cluster has stopped.  A later commit through this member is a seed's.
             knowledge.progress_at = None
 
@@ -208,7 +212,7 @@ def _request_accepted(fact: f.Stepped) -> bool:
     )
 
 
-def _held_tasks(knowledge: Told, record: Record) -> set[str]:
+def _held_tasks(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
     """Return the tasks whose executors last reported that etcd is held for a reseed.
 
     A report on the attempt that created the current cluster is stale, because its seed member has
@@ -229,34 +233,36 @@ def _stopped_members(record: Record, stopped_tasks: set[str]) -> set[str]:
 
 
 def _on_member_probed(
-    knowledge: Told, event: e.MemberProbed, before: Model, settings: Settings
+    knowledge: SchedulerKnowledge, event: e.MemberProbed, before: Model, settings: Settings
 ) -> None:
     """Note a member's response to a probe, and any sign of a quorum in it."""
     _track_stall(knowledge, event.member, event.health)
-    knowledge.seen[event.member] = knowledge.words[event.member] = Seen(knowledge.now, event.health)
-    knowledge.refuse.discard(event.member)
+    knowledge.last_probes[event.member] = knowledge.current_probes[event.member] = ProbeResponse(
+        knowledge.now, event.health
+    )
+    knowledge.denying_access.discard(event.member)
     member = before.record.member(event.member)
     if event.health.serving_voter and member and member.step.value != "removing":
-        knowledge.serving.add(before.record.cluster_token)
+        knowledge.served_tokens.add(before.record.cluster_token)
     same_cluster = event.health.cluster_id == before.record.cluster_id
     # Members keep reporting a dead leader until the next election.
-    dead_names = _stopped_members(before.record, knowledge.proven)
+    dead_names = _stopped_members(before.record, knowledge.proven_dead)
     leader_is_dead = any(
         m.id == event.health.leader and m.name in dead_names for m in before.record.members
     )
-    if names_a_leader(event.health) and same_cluster and not leader_is_dead:
-        knowledge.signs_until = knowledge.now
+    if reports_leader(event.health) and same_cluster and not leader_is_dead:
+        knowledge.quorum_possible_at = knowledge.now
     if event.health.serving_voter:
         _note_quorum_members(knowledge, event.health, before.record, settings)
 
 
-def _track_stall(knowledge: Told, name: str, health: MemberHealth) -> None:
+def _track_stall(knowledge: SchedulerKnowledge, name: str, health: MemberHealth) -> None:
     """Update `stalled_since` with a member's new answer."""
-    answers = (health, *(probe.health for probe in knowledge.seen.values()))
+    answers = (health, *(probe.health for probe in knowledge.last_probes.values()))
     committed = max(a.commit_index for a in answers if a.cluster_id == health.cluster_id)
     advanced = (
-        name not in knowledge.seen
-        or knowledge.seen[name].health.applied_index != health.applied_index
+        name not in knowledge.last_probes
+        or knowledge.last_probes[name].health.applied_index != health.applied_index
     )
     behind = health.applied_index < committed
     if not health.database_blocked and (advanced or not behind):
@@ -265,98 +271,100 @@ def _track_stall(knowledge: Told, name: str, health: MemberHealth) -> None:
         knowledge.stalled_since.setdefault(name, knowledge.now)
 
 
-def names_a_leader(health: MemberHealth) -> bool:
+def reports_leader(health: MemberHealth) -> bool:
     """Return whether a voter reports a leader.  A learner reports its last leader for ever."""
     return bool(health.leader) and not health.learner
 
 
-def _on_leadership_gained(knowledge: Told, _: e.LeadershipGained) -> None:
-    knowledge.leads = True
-    knowledge.signs_until = knowledge.now
+def _on_leadership_gained(knowledge: SchedulerKnowledge, _: e.LeadershipGained) -> None:
+    knowledge.is_active = True
+    knowledge.quorum_possible_at = knowledge.now
 
 
-def _on_leadership_lost(knowledge: Told, _: e.LeadershipSuspended | e.LeadershipLost) -> None:
-    knowledge.leads = False
+def _on_leadership_lost(
+    knowledge: SchedulerKnowledge, _: e.LeadershipSuspended | e.LeadershipLost
+) -> None:
+    knowledge.is_active = False
 
 
-def _on_framework_refused(knowledge: Told, _: e.FrameworkRefused) -> None:
+def _on_framework_refused(knowledge: SchedulerKnowledge, _: e.FrameworkRefused) -> None:
     knowledge.failed_over = True
 
 
-def _on_subscribed(knowledge: Told, _: e.Subscribed) -> None:
+def _on_subscribed(knowledge: SchedulerKnowledge, _: e.Subscribed) -> None:
     knowledge.subscribed = True
-    knowledge.signs_until = knowledge.now
+    knowledge.quorum_possible_at = knowledge.now
     knowledge.subscriptions += 1
-    knowledge.heard = set()
-    knowledge.offered = set()
-    knowledge.state = None
+    knowledge.reconciled_tasks = set()
+    knowledge.held_offers = set()
+    knowledge.master_state = None
     knowledge.alive = set()
 
 
-def _on_disconnected(knowledge: Told, _: e.Disconnected) -> None:
+def _on_disconnected(knowledge: SchedulerKnowledge, _: e.Disconnected) -> None:
     knowledge.subscribed = False
-    knowledge.offered = set()
-    knowledge.state = None
+    knowledge.held_offers = set()
+    knowledge.master_state = None
     knowledge.alive = set()
 
 
-def _on_master_state(knowledge: Told, event: e.MasterStateRead) -> None:
+def _on_master_state(knowledge: SchedulerKnowledge, event: e.MasterStateRead) -> None:
     if event.subscription == knowledge.subscriptions:
-        knowledge.state = event.state
+        knowledge.master_state = event.state
 
 
-def _on_catalogue(knowledge: Told, event: e.CatalogueRead) -> None:
+def _on_catalogue(knowledge: SchedulerKnowledge, event: e.CatalogueRead) -> None:
     knowledge.catalogue = event.catalogue
 
 
-def _on_maintenance_schedule(knowledge: Told, event: e.MaintenanceRead) -> None:
+def _on_maintenance_schedule(knowledge: SchedulerKnowledge, event: e.MaintenanceRead) -> None:
     knowledge.machines = event.machines
 
 
-def _on_offers(knowledge: Told, event: e.OffersReceived) -> None:
-    knowledge.offered |= {offer.id for offer in event.offers}
+def _on_offers(knowledge: SchedulerKnowledge, event: e.OffersReceived) -> None:
+    knowledge.held_offers |= {offer.id for offer in event.offers}
 
 
-def _on_offer_rescinded(knowledge: Told, event: e.OfferRescinded) -> None:
-    knowledge.offered.discard(event.offer_id)
+def _on_offer_rescinded(knowledge: SchedulerKnowledge, event: e.OfferRescinded) -> None:
+    knowledge.held_offers.discard(event.offer_id)
 
 
-def _on_task_update(knowledge: Told, event: e.TaskUpdated) -> None:
+def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None:
     """Classify a task by its new status: dead, alive, healthy, reachable and so on."""
     status = event.status
-    knowledge.heard.add(status.task_id)
+    knowledge.reconciled_tasks.add(status.task_id)
     if status.state is TaskState.ERROR and "duplicate ID" in status.message:
         return  # only a second launch failed; the first task may still run
     knowledge.alive.discard(status.task_id)
     if status.terminal:
-        knowledge.dead.add(status.task_id)
+        knowledge.reported_dead.add(status.task_id)
     if status.dead:
-        knowledge.proven.add(status.task_id)
-    elif status.state in ALIVE and status.task_id not in knowledge.proven:
+        knowledge.proven_dead.add(status.task_id)
+    elif status.state in ALIVE and status.task_id not in knowledge.proven_dead:
         knowledge.alive.add(status.task_id)
-        knowledge.dead.discard(status.task_id)
+        knowledge.reported_dead.discard(status.task_id)
         knowledge.abandoned.discard(status.task_id)
     if status.state is TaskState.LOST:
         knowledge.abandoned.add(status.task_id)
-    knowledge.well.discard(status.task_id)
+    knowledge.healthy_tasks.discard(status.task_id)
     if status.state is TaskState.RUNNING and status.healthy is not False:
-        knowledge.well.add(status.task_id)
+        knowledge.healthy_tasks.add(status.task_id)
     if status.state in STARTED:
         knowledge.started.add(status.task_id)
     if status.state in (TaskState.STARTING, TaskState.RUNNING):
-        if not knowledge.reached:
-            knowledge.signs_until = knowledge.now
-        knowledge.reached.add(status.task_id)
+        if not knowledge.reachable_tasks:
+            knowledge.quorum_possible_at = knowledge.now
+        knowledge.reachable_tasks.add(status.task_id)
     else:
-        knowledge.reached.discard(status.task_id)
+        knowledge.reachable_tasks.discard(status.task_id)
     if status.unreachable:
-        knowledge.away.setdefault(status.task_id, knowledge.now)
+        knowledge.unreachable_since.setdefault(status.task_id, knowledge.now)
     else:
-        knowledge.away.pop(status.task_id, None)
+        knowledge.unreachable_since.pop(status.task_id, None)
 
 
 def _note_quorum_members(
-    knowledge: Told, health: MemberHealth, record: Record, settings: Settings
+    knowledge: SchedulerKnowledge, health: MemberHealth, record: Record, settings: Settings
 ) -> None:
     """Update `in_quorum_at` if a quorum of voters recently reported the leader in `health`."""
     since = knowledge.now - FRESH_INTERVALS * settings.probe_interval
@@ -364,7 +372,7 @@ def _note_quorum_members(
     agreeing = [
         name
         for name in voters
-        if (probe := knowledge.seen.get(name)) is not None
+        if (probe := knowledge.last_probes.get(name)) is not None
         and probe.at >= since
         and probe.health.serving_voter
         and (probe.health.cluster_id, probe.health.leader, probe.health.term)
@@ -372,68 +380,70 @@ def _note_quorum_members(
     ]
     if has_quorum(len(agreeing), len(voters)):
         for name in agreeing:
-            seen_at = knowledge.seen[name].at
+            seen_at = knowledge.last_probes[name].at
             if seen_at - knowledge.stalled_since.get(name, seen_at) < STUCK_SECONDS:
-                knowledge.together[name] = seen_at
+                knowledge.in_quorum_at[name] = seen_at
 
 
-def _on_executor_message(knowledge: Told, event: e.ExecutorSaid) -> None:
+def _on_executor_message(knowledge: SchedulerKnowledge, event: e.ExecutorSaid) -> None:
     message = decode(event.data)
     if isinstance(message, Report):
         knowledge.reports[message.task_id] = message
 
 
-def _on_member_list(knowledge: Told, event: e.MembersListed) -> None:
-    knowledge.listing = event.members
-    knowledge.listing_stands = knowledge.changing is None
+def _on_member_list(knowledge: SchedulerKnowledge, event: e.MembersListed) -> None:
+    knowledge.member_list = event.members
+    knowledge.member_list_current = knowledge.pending_change is None
 
 
 def _on_command_finished(
-    knowledge: Told, event: CommandDone | CommandFailed | CommandUnknown
+    knowledge: SchedulerKnowledge, event: CommandDone | CommandFailed | CommandUnknown
 ) -> None:
-    if isinstance(event.command, RECONFIGURES):
-        knowledge.changing = None
+    if isinstance(event.command, MEMBERSHIP_COMMANDS):
+        knowledge.pending_change = None
 
 
-def _on_command_failed(knowledge: Told, event: CommandFailed) -> None:
+def _on_command_failed(knowledge: SchedulerKnowledge, event: CommandFailed) -> None:
     _on_command_finished(knowledge, event)
     if isinstance(event.command, c.ProbeMember):
-        knowledge.words.pop(event.command.member, None)
-        knowledge.refuse.discard(event.command.member)
+        knowledge.current_probes.pop(event.command.member, None)
+        knowledge.denying_access.discard(event.command.member)
         if is_access_denied(event.reason):
-            knowledge.refuse.add(event.command.member)
-            knowledge.signs_until = knowledge.now
+            knowledge.denying_access.add(event.command.member)
+            knowledge.quorum_possible_at = knowledge.now
     if isinstance(event.command, c.ProbeProgress) and knowledge.progress_failed_at is None:
         knowledge.progress_failed_at = knowledge.now
     if isinstance(event.command, c.Launch):
         never_launched = {task.id for task in event.command.tasks}
-        knowledge.dead |= never_launched
-        knowledge.proven |= never_launched
+        knowledge.reported_dead |= never_launched
+        knowledge.proven_dead |= never_launched
 
 
-def _on_record_loaded(knowledge: Told, event: RecordLoaded[Record]) -> None:
+def _on_record_loaded(knowledge: SchedulerKnowledge, event: RecordLoaded[Record]) -> None:
     _learn_from_record(knowledge, event.record)
 
 
-def _learn_from_record(knowledge: Told, loaded: Record | None) -> None:
+def _learn_from_record(knowledge: SchedulerKnowledge, loaded: Record | None) -> None:
     """Note what a scheduler learns from the record that it has loaded or rebuilt."""
     members = (*loaded.members, *loaded.lost_members) if loaded is not None else ()
     tasks = [task for member in members for task in member.tasks]
     # Forget the tasks that this record does not have.
-    knowledge.dead &= {task.id for task in tasks}
-    knowledge.dead |= {task.id for task in tasks if task.ended}
-    knowledge.proven &= knowledge.dead
-    knowledge.proven |= {t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE}
+    knowledge.reported_dead &= {task.id for task in tasks}
+    knowledge.reported_dead |= {task.id for task in tasks if task.ended}
+    knowledge.proven_dead &= knowledge.reported_dead
+    knowledge.proven_dead |= {
+        t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE
+    }
     if loaded is not None and loaded.change is not None:
         knowledge.added.add(loaded.change.member)  # an earlier scheduler may have requested it
 
 
-def dead_members(knowledge: Told, record: Record) -> set[str]:
+def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
     """Return the members whose tasks were all reported dead."""
     return {
         m.name
         for m in record.members
-        if m.tasks and {task.id for task in m.tasks} <= knowledge.dead
+        if m.tasks and {task.id for task in m.tasks} <= knowledge.reported_dead
     }
 
 
@@ -442,7 +452,7 @@ def readdressed_members(record: Record) -> set[str]:
     return {m.name for m in record.members if len(m.tasks) == 1 and m.address != m.host}
 
 
-def configurations(record: Record) -> list[set[str]]:
+def possible_voter_sets(record: Record) -> list[set[str]]:
     """Return the voters' names for each member list that etcd may have now.
 
     There are two during a promotion or removal: with and without that member's vote.
@@ -458,14 +468,14 @@ def configurations(record: Record) -> list[set[str]]:
     return [with_subject, voters - subject]
 
 
-def no_quorum(record: Record, excluded: set[str]) -> bool:
+def lacks_quorum_without(record: Record, excluded: set[str]) -> bool:
     """Return whether no possible set of voters has a quorum without the `excluded` members."""
     return not any(
-        has_quorum(len(names - excluded), len(names)) for names in configurations(record)
+        has_quorum(len(names - excluded), len(names)) for names in possible_voter_sets(record)
     )
 
 
-_EVENT_HANDLERS: dict[type[Event], Callable[[Told, Any], None]] = {
+_EVENT_HANDLERS: dict[type[Event], Callable[[SchedulerKnowledge, Any], None]] = {
     e.LeadershipGained: _on_leadership_gained,
     e.LeadershipSuspended: _on_leadership_lost,
     e.LeadershipLost: _on_leadership_lost,
