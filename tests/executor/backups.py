@@ -1,4 +1,4 @@
-"""Orders of backups as a scheduler gives them."""
+"""Builders of the backup orders that a scheduler sends."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def backup(name: str = NAME, *, epoch: int = 4) -> Backup:
 
 
 def backup_kept(world: World, path: str = "") -> BackupKept:
-    """Of the snapshot that the executor has reported, or of another path."""
+    """Return an order to upload the snapshot that the executor reported, or the file `path`."""
     saved = world.report.snapshot
     assert saved is not None
     return BackupKept(

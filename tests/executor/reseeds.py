@@ -1,4 +1,4 @@
-"""Orders as a scheduler gives them, and worlds in which they were carried out."""
+"""Builders of a scheduler's reseed orders, and of worlds at each stage of a reseed."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def extend(
 
 
 def seed(world: World, generation: int = 2, *, sha256: str = "") -> Seed:
-    """For the snapshot that the executor has reported; the extended one if there is one."""
+    """Return an order to seed from the reported snapshot, preferring the extended one."""
     saved = (world.report.extended or world.report.snapshot) if world.reports else None
     return Seed(
         task_id=TASK,
@@ -68,7 +68,7 @@ def discard(before: int, *, in_force: int = 1) -> Discard:
 
 
 def stop(world: World) -> None:
-    """etcd ends as it was told to, if it had a choice, and everything else is carried out."""
+    """Complete all pending commands, and let etcd exit normally unless they killed it."""
     world.settle()
     if world.etcd_run is not None:
         world.etcd_exits(0)
@@ -76,7 +76,7 @@ def stop(world: World) -> None:
 
 
 def surviving() -> World:
-    """A member that served, and has lost its leader."""
+    """Return a world whose member has served and then lost its leader."""
     world = World()
     world.serve()
     world.health = health(leader="")
@@ -86,7 +86,7 @@ def surviving() -> World:
 
 
 def held() -> World:
-    """A member with a snapshot, held."""
+    """Return a world whose member is held and has a snapshot."""
     world = surviving()
     world.order(snapshot())
     world.settle()
@@ -97,7 +97,7 @@ def held() -> World:
 
 
 def seeded() -> World:
-    """A member that runs as the seed of generation 2."""
+    """Return a world whose member runs as the seed of generation 2."""
     world = held()
     world.order(seed(world))
     world.settle()

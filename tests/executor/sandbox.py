@@ -1,6 +1,6 @@
-"""The sandbox of the legal world: what lies where, and what reseeding may do to it.
+"""The simulated sandbox of `World`: which data is at which path during a reseed.
 
-Data is told apart by whose it is: "own", or by the generation of the seed that was restored.
+Data is represented by a label: "own", or "seed N" for the restored seed of generation N.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ LOG_END = LogEnd(
 
 
 class Sandbox:
-    """Paths and what is in them.  Every change is checked to be one that loses nothing."""
+    """A simulated sandbox, which asserts that no command loses the member's data."""
 
     def __init__(self) -> None:
         self.own = "own"
-        """What the member's own data is called; a seed's, once its cluster is in force."""
+        """The label of the member's own data.  `accept` changes it to the seed's label."""
         self.place = self.own
-        """What is in the member's data directory."""
+        """The label of the data in the member's data directory."""
         self.aside: dict[str, str] = {}
         self.snapshots: dict[str, str] = {}
         """The hash of each snapshot, by path."""
@@ -43,7 +43,7 @@ class Sandbox:
         self.saved = 0
 
     def carry_out(self, command: Command) -> Event:
-        """What the real thing would answer now."""
+        """Apply `command`, and return the event that the real adapter would post."""
         match command:
             case SaveSnapshot():
                 saved = self._save(command.path, 9)
@@ -74,7 +74,7 @@ class Sandbox:
         raise AssertionError(command)
 
     def accept(self) -> None:
-        """The seed's cluster is in force: what it runs on is the member's own."""
+        """Treat the seed's data as the member's own, because its cluster is now the current one."""
         self.own = self.place
 
     def _save(self, path: str, applied_index: int) -> SavedSnapshot:
@@ -94,7 +94,7 @@ class Sandbox:
         return SeedRestored(generation=command.generation)
 
     def set_aside(self, command: RestoreSeed) -> None:
-        """As far as a restore comes that then fails."""
+        """Move the data directory aside, which is the first step of a restore."""
         assert command.aside not in self.aside, "something aside was overwritten"
         self.aside[command.aside] = self.place
         self.place = ""

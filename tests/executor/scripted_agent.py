@@ -1,6 +1,6 @@
-"""An agent's executor API that does what a test says: answers, stays silent, goes and comes back.
+"""A fake agent's executor API, which a test can make respond, stay silent, stop and restart.
 
-Events and answers have the form that a real agent's have in the recordings.
+Events and responses have the same format as in the recordings of a real agent.
 """
 
 from __future__ import annotations
@@ -39,51 +39,51 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         flags = self.server.agent.flags
         answer = json.dumps({"flags": flags}) if self.path == "/flags" and flags else ""
-        _answer(self, 200 if answer else 404, answer)
+        _respond(self, 200 if answer else 404, answer)
 
     def log_message(self, *_: object) -> None:
         pass
 
 
 class ScriptedAgent:
-    """`start` and `stop` make it come and go, always on the same port."""
+    """A fake agent that can be stopped and started again on the same port."""
 
     def __init__(self) -> None:
         self.port = free_port()
         self.subscriptions: queue.Queue[Json] = queue.Queue()
         self.updates: queue.Queue[Json] = queue.Queue()
-        """Statuses that arrived, by UPDATE or named in SUBSCRIBE, each time they arrive."""
+        """The statuses received in UPDATE or SUBSCRIBE calls, including duplicates."""
         self.messages: queue.Queue[Json] = queue.Queue()
         """Framework messages for the scheduler, read as JSON."""
         self.acknowledges = True
         self.refuses: tuple[int, str] | None = None
         """Status and text with which SUBSCRIBE is refused."""
         self.refuses_updates: tuple[int, str] | None = None
-        """The same for UPDATE."""
+        """Status and text with which UPDATE is refused."""
         self.flags: dict[str, str] = {}
-        """As an agent tells them; none: it does not."""
+        """The flags that /flags returns.  If there are none, it responds with 404."""
         self.token = ""
-        """What every call must prove itself with, if anything."""
+        """The bearer token that every call must carry, if set."""
         self.on_subscribed: list[Json] = []
         """Events sent right after SUBSCRIBED."""
         self._server: _Server | None = None
         self._stream: _Handler | None = None
-        self._over = threading.Event()
+        self._stream_closed = threading.Event()
         self._lock = threading.Lock()
-        self._taking = threading.Lock()
+        self._call_lock = threading.Lock()
 
     @property
     def endpoint(self) -> str:
         return f"127.0.0.1:{self.port}"
 
     def start(self) -> None:
-        self._over.clear()
+        self._stream_closed.clear()
         self._server = _Server(("127.0.0.1", self.port), _Handler)
         self._server.agent = self
         threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
 
     def stop(self) -> None:
-        """Die: the stream ends without a word, the port is closed."""
+        """Simulate a crash: close the port, and cut the event stream without a last event."""
         if self._server is None:
             return
         server, self._server = self._server, None
@@ -98,19 +98,20 @@ class ScriptedAgent:
         if stream is not None:
             with contextlib.suppress(OSError):  # the executor may have gone first
                 stream.connection.shutdown(socket.SHUT_RDWR)
-        self._over.set()
+        self._stream_closed.set()
 
     def take(self, handler: _Handler, call: Json) -> None:
+        """Authenticate and handle one call from the executor."""
         if self.token and handler.headers["Authorization"] != f"Bearer {self.token}":
-            _answer(handler, 401, "401 Unauthorized.")
+            _respond(handler, 401, "401 Unauthorized.")
         elif call["type"] == "SUBSCRIBE":
             self._subscribe(handler, call)
         elif call["type"] == "UPDATE" and self.refuses_updates is not None:
-            _answer(handler, *self.refuses_updates)
+            _respond(handler, *self.refuses_updates)
         else:
-            # One after the other: the next call may come before what follows the answer is done.
-            with self._taking:
-                _answer(handler, 202, "")
+            # Keep the calls in order: the next may arrive as soon as this one has its response.
+            with self._call_lock:
+                _respond(handler, 202, "")
                 if call["type"] == "UPDATE":
                     self._store(call["update"]["status"])
                 elif call["type"] == "MESSAGE":
@@ -118,14 +119,14 @@ class ScriptedAgent:
 
     def _subscribe(self, handler: _Handler, call: Json) -> None:
         if self.refuses is not None:
-            _answer(handler, *self.refuses)
+            _respond(handler, *self.refuses)
             self.subscriptions.put(call["subscribe"])
             return
         handler.send_response(200)
         handler.send_header("Transfer-Encoding", "chunked")
         handler.send_header("Content-Type", "application/json")
         handler.end_headers()
-        self._over.clear()
+        self._stream_closed.clear()
         with self._lock:
             self._stream = handler
         self.send({"type": "SUBSCRIBED", "subscribed": {"container_id": {"value": "c"}}})
@@ -134,14 +135,15 @@ class ScriptedAgent:
         for update in call["subscribe"]["unacknowledged_updates"]:
             self._store(update["status"])
         self.subscriptions.put(call["subscribe"])
-        self._over.wait()
+        self._stream_closed.wait()
         handler.close_connection = True
 
     def _store(self, status: Json) -> None:
+        """Queue a status for the test, and acknowledge it if `acknowledges` is set."""
         try:
             if self.acknowledges:
-                named = {"task_id": status["task_id"], "uuid": status["uuid"]}
-                self.send({"type": "ACKNOWLEDGED", "acknowledged": named})
+                acknowledgement = {"task_id": status["task_id"], "uuid": status["uuid"]}
+                self.send({"type": "ACKNOWLEDGED", "acknowledged": acknowledgement})
         finally:
             self.updates.put(status)
 
@@ -166,7 +168,7 @@ class ScriptedAgent:
         self.send({"type": "LAUNCH", "launch": {"task": task}})
 
     def message(self, data: bytes) -> None:
-        """A framework message from the scheduler."""
+        """Send the executor a framework message from the scheduler."""
         self.send({"type": "MESSAGE", "message": {"data": base64.b64encode(data).decode()}})
 
     def kill(self, task_id: str, grace_seconds: float | None = None) -> None:
@@ -182,7 +184,7 @@ class ScriptedAgent:
         def fits(status: Json) -> bool:
             return all(status.get(key) == value for key, value in wanted.items())
 
-        return _next(self.updates, fits, seconds, f"an update with {wanted}")
+        return _next_matching(self.updates, fits, seconds, f"an update with {wanted}")
 
     def next_message(self, seconds: float = 90.0, **wanted: object) -> Json:
         """Skip to the next framework message with these fields."""
@@ -190,29 +192,30 @@ class ScriptedAgent:
         def fits(message: Json) -> bool:
             return all(message.get(key) == value for key, value in wanted.items())
 
-        return _next(self.messages, fits, seconds, f"a message with {wanted}")
+        return _next_matching(self.messages, fits, seconds, f"a message with {wanted}")
 
     def next_subscription(self, seconds: float = 90.0) -> Json:
-        return _next(self.subscriptions, lambda _: True, seconds, "a SUBSCRIBE")
+        return _next_matching(self.subscriptions, lambda _: True, seconds, "a SUBSCRIBE")
 
 
-def _answer(handler: _Handler, status: int, text: str) -> None:
+def _respond(handler: _Handler, status: int, text: str) -> None:
     handler.send_response(status)
     handler.send_header("Content-Length", str(len(text)))
     handler.end_headers()
     handler.wfile.write(text.encode())
 
 
-def _next(
-    found: queue.Queue[Json], fits: Callable[[Json], bool], seconds: float, what: str
+def _next_matching(
+    items: queue.Queue[Json], matches: Callable[[Json], bool], seconds: float, description: str
 ) -> Json:
-    until = time.monotonic() + seconds
+    """Discard items until one matches, and return it.  Raises TimedOut after `seconds`."""
+    deadline = time.monotonic() + seconds
     seen: list[Json] = []
-    while (left := until - time.monotonic()) > 0:
+    while (remaining := deadline - time.monotonic()) > 0:
         try:
-            seen.append(found.get(timeout=left))
+            seen.append(items.get(timeout=remaining))
         except queue.Empty:
             break
-        if fits(seen[-1]):
+        if matches(seen[-1]):
             return seen[-1]
-    raise TimedOut(f"no {what} within {seconds:g} s; there were {seen}")
+    raise TimedOut(f"no {description} within {seconds:g} s; there were {seen}")

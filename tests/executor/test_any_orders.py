@@ -1,6 +1,6 @@
-"""Orders in any sequence, late, twice, unsaved, amid crashes: the world checks every step.
+"""Random sequences of late, repeated and unsaved orders and crashes.  `World` checks every step.
 
-At the end the executor still obeys: released it runs on the member's own data, held it does not.
+Afterwards a hold must still stop etcd, and a release must start it on the member's own data.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ MAY_FAIL = (
     WriteExtended,
 )
 NEVER_SERVED_TWICE = 5
-"""Crashes in a row that a run may have: one more, and the task would end."""
+"""The limit on etcd's crashes and failed starts in one sequence."""
 
 
 class AnyOrders(RuleBasedStateMachine):
-    """A member that served, and orders."""
+    """Sends random orders and faults to a member that has lost its leader."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -72,7 +72,7 @@ class AnyOrders(RuleBasedStateMachine):
         failures=st.sampled_from([0, 0, 0, 0, 1, 99]),
     )
     def order(self, kind: str, generation: int, epoch: int, failures: int) -> None:
-        """Any order of this attempt, of the next and of the one before."""
+        """Send an order of the current, the next or the previous reseed attempt."""
         world = self.world
         number = max(2, world.model.record.generation + generation)
         event = ev.MessageReceived(
@@ -82,7 +82,7 @@ class AnyOrders(RuleBasedStateMachine):
 
     @rule(times=st.integers(1, 4), settled=st.booleans())
     def go_on(self, times: int, settled: bool) -> None:
-        """What a scheduler would order next, so that runs get far; at last the seed is undone."""
+        """Send the orders that a scheduler would send next, to reach a seed and then undo it."""
         for _ in range(times):
             world, reseed = self.world, self.world.model.reseed
             number = max(2, world.model.record.generation)
@@ -120,7 +120,7 @@ class AnyOrders(RuleBasedStateMachine):
 
     @rule(before=st.integers(0, 9))
     def discard(self, before: int) -> None:
-        """Whatever is said to be old, nothing goes that could still be put back."""
+        """Order a discard, which must never delete data that is needed to undo a seed."""
         self.world.order(evolve(discard(before, in_force=self.in_force), epoch=self.epoch))
 
     @precondition(lambda self: self.world.pending)
@@ -130,7 +130,7 @@ class AnyOrders(RuleBasedStateMachine):
 
     @rule()
     def settle(self) -> None:
-        """What was asked for is carried out, and etcd heeds its signal."""
+        """Complete all pending commands, and let etcd exit if it was signalled."""
         signalled = self.world.of(SignalEtcd)
         self.world.settle()
         if signalled and self.world.etcd_run is not None:
@@ -154,7 +154,7 @@ class AnyOrders(RuleBasedStateMachine):
     @precondition(lambda self: self.world.etcd_run and self.crashes < NEVER_SERVED_TWICE)
     @rule(status=st.sampled_from([0, 1, -9]))
     def etcd_exits(self, status: int) -> None:
-        """It crashes, or heeds a signal."""
+        """Let etcd exit, as after a crash or a signal."""
         self.crashes += 1
         self.world.etcd_exits(status)
 
@@ -164,7 +164,7 @@ class AnyOrders(RuleBasedStateMachine):
 
     @rule()
     def reconnect(self) -> None:
-        """Reports are lost with the connection."""
+        """Drop the agent's connection, which loses pending reports, and subscribe again."""
         if self.world.subscribed:
             self.world.disconnect()
             self.world.pass_time(1.0)
@@ -173,8 +173,10 @@ class AnyOrders(RuleBasedStateMachine):
     @precondition(lambda self: self.world.model.reseed.etcd_ran_on_seed)
     @rule(well=st.booleans())
     def the_seed_is_in_force(self, well: bool) -> None:
-        """Verified by the scheduler: its data is the member's own, as the next attempt says, or
-        the order to let go of what is old."""
+        """Accept the seed's data as the member's own, as a scheduler does after verifying it.
+
+        The executor learns this from a later order.  Unless `well`, a hold follows at once.
+        """
         world, reseed = self.world, self.world.model.reseed
         if world.model.record.seeded and not reseed.undo:
             world.sandbox.accept()
@@ -187,24 +189,24 @@ class AnyOrders(RuleBasedStateMachine):
     def teardown(self) -> None:
         world = self.world
         assert world.exit is None
-        self._calm(world)
+        self._run_without_faults(world)
         last = world.model.record.generation
         world.order(evolve(hold(last + 1, in_force=self.in_force), epoch=self.epoch))
-        self._calm(world)
+        self._run_without_faults(world)
         assert (world.model.phase, world.report.standing) == ("held", ExecutorState.HELD)
         assert world.sandbox.place == world.sandbox.own
         world.order(evolve(release(last + 1, in_force=self.in_force), epoch=self.epoch))
-        self._calm(world)
+        self._run_without_faults(world)
         assert world.sandbox.place == world.sandbox.own
         assert (world.model.phase, world.report.standing) == ("running", ExecutorState.UNHELD)
 
     @property
     def epoch(self) -> int:
-        """The highest that gave an order."""
+        """The highest epoch that has sent an order."""
         return max(4, self.world.model.record.epoch)
 
-    def _calm(self, world: World) -> None:
-        """Faults are over, and time passes."""
+    def _run_without_faults(self, world: World) -> None:
+        """Make etcd healthy, and let time pass without faults."""
         world.health = health()
         for _ in range(3):
             world.pass_time(40.0)

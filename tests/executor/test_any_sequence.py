@@ -1,4 +1,4 @@
-"""Whatever the world does: the executor's invariants hold, and it ends after a kill."""
+"""In any sequence of events the executor's invariants hold, and a shutdown makes it exit."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from tests.executor.world import (
 )
 
 PATIENCE = 2000
-"""Rounds of a second until a killed executor must be gone in a world that answers."""
+"""The number of one-second rounds within which an executor must exit after a shutdown."""
 
 
 MAY_FAIL = (Subscribe, SendUpdate, Prepare, StartEtcd, ProbeMember)
 
 
 class AnySequence(RuleBasedStateMachine):
-    """The invariants are checked by the world, after every step."""
+    """Feeds random events to the executor.  `World` checks the invariants after every step."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -127,14 +127,13 @@ class AnySequence(RuleBasedStateMachine):
     @precondition(lambda self: self.alive)
     @rule()
     def save_fails(self) -> None:
-        """Only a step that saves can have its save fail; its commands are dropped."""
+        """Launch the task and fail the save of that step, which drops its commands."""
         world = self.world
         if world.subscribed and world.model.phase == "waiting":
             world.feed_unsaved(launched())
 
     def teardown(self) -> None:
-        """Liveness: shut down in a world that answers, it comes to its end, saying so if it had a
-        task."""
+        """Check that a shutdown makes the executor report its task's final status and exit."""
         world = self.world
         if self.alive:
             world.feed(ev.ShutdownAsked(by="the test"))
@@ -146,7 +145,7 @@ class AnySequence(RuleBasedStateMachine):
         assert world.exit is not None, f"still {world.model.phase}"
         task, leave_at = world.model.task, world.model.exit_deadline
         if world.refused_end:
-            return  # that it has ended is the agent's to say then
+            return  # the agent reports the final status itself in this case
         if task is not None and world.subscribed and leave_at is not None and world.now < leave_at:
             last = [u.state for u in world.at_agent.values() if u.task_id == task.id][-1]
             assert last in ("TASK_KILLED", "TASK_FAILED")

@@ -1,4 +1,4 @@
-"""Stories of one executor and the backups that are ordered of it."""
+"""How an executor handles backup orders."""
 
 from __future__ import annotations
 
@@ -23,13 +23,12 @@ def last(world: World) -> BackupReport:
 
 
 def tell(world: World) -> None:
-    """What is to be said reaches the scheduler; everything else is still under way."""
+    """Deliver the pending reports to the scheduler, and leave all other commands pending."""
     for message in world.of(SendMessage):
         world.end(message)
 
 
-def test_a_backup_is_sent_once_and_told() -> None:
-    """However often it is ordered; the answer to a repeated order is how it stands."""
+def test_a_repeated_backup_order_uploads_once_and_reports_the_status() -> None:
     world = serving()
     world.order(backup())
     world.order(backup())
@@ -47,14 +46,14 @@ def test_a_backup_is_sent_once_and_told() -> None:
     assert world.backup_reports[said:] == [done]
 
 
-def test_how_far_it_came_is_told_on_the_way() -> None:
+def test_upload_progress_is_reported() -> None:
     world = serving()
     world.order(backup())
     world.settle()
     assert [report.sent for report in world.backup_reports] == [0, 1, 3]
 
 
-def test_one_that_fails_says_why_and_is_not_tried_again() -> None:
+def test_a_failed_backup_reports_its_reason_and_is_not_retried() -> None:
     world = serving()
     world.order(backup())
     world.fail(world.of(SendBackup)[0], "the target refuses it with 507")
@@ -65,8 +64,7 @@ def test_one_that_fails_says_why_and_is_not_tried_again() -> None:
     assert not world.of(SendBackup)
 
 
-def test_another_one_begins_when_the_first_has_stopped() -> None:
-    """Never two at once."""
+def test_a_second_backup_starts_only_after_the_first_has_stopped() -> None:
     world = serving()
     world.order(backup())
     world.order(backup(OTHER))
@@ -77,7 +75,7 @@ def test_another_one_begins_when_the_first_has_stopped() -> None:
     assert last(world).sending is Sending.SENT
 
 
-def test_one_that_is_called_off_is_stopped() -> None:
+def test_a_cancel_stops_only_the_backup_that_it_names() -> None:
     world = serving()
     world.order(backup())
     world.order(cancel(OTHER))
@@ -89,7 +87,7 @@ def test_one_that_is_called_off_is_stopped() -> None:
     assert (last(world).sending, last(world).reason) == (Sending.FAILED, "it was cancelled")
 
 
-def test_what_was_sent_before_it_was_called_off_stays_sent() -> None:
+def test_cancelling_a_finished_backup_leaves_it_sent() -> None:
     world = serving()
     world.order(backup())
     world.settle()
@@ -98,8 +96,8 @@ def test_what_was_sent_before_it_was_called_off_stays_sent() -> None:
     assert last(world).sending is Sending.SENT
 
 
-def test_a_hold_ends_it() -> None:
-    """etcd is not kept from stopping by somebody who reads from it."""
+def test_a_hold_stops_a_running_backup() -> None:
+    """A backup that reads from etcd must not keep it from stopping."""
     world = serving()
     world.order(backup())
     world.order(hold())
@@ -111,7 +109,7 @@ def test_a_hold_ends_it() -> None:
     )
 
 
-def test_where_etcd_does_not_serve_there_is_no_backup() -> None:
+def test_a_backup_fails_if_etcd_is_not_serving() -> None:
     world = serving()
     world.etcd_exits(-9)
     world.order(backup())
@@ -120,8 +118,7 @@ def test_where_etcd_does_not_serve_there_is_no_backup() -> None:
     assert last(world).sending is Sending.FAILED
 
 
-def test_a_kept_snapshot_is_sent_whatever_becomes_of_etcd() -> None:
-    """Held, while the seed is restored from it, and while that serves."""
+def test_the_upload_of_a_kept_snapshot_continues_during_seeding() -> None:
     world = held()
     saved, order = world.report.snapshot, backup_kept(world)
     assert saved is not None
@@ -149,8 +146,7 @@ def test_a_kept_snapshot_is_sent_after_a_release_too() -> None:
     assert last(world).sending is Sending.SENT
 
 
-def test_no_other_file_is_sent() -> None:
-    """Only what the executor itself has saved or set aside."""
+def test_a_path_that_is_not_a_kept_snapshot_is_not_uploaded() -> None:
     world = held()
     world.order(backup_kept(world, "../../other"))
     assert not world.of(SendBackup)
@@ -161,8 +157,7 @@ def test_no_other_file_is_sent() -> None:
     )
 
 
-def test_the_end_of_the_task_ends_it() -> None:
-    """Nobody waits for a backup to end."""
+def test_killing_the_task_cancels_its_backup() -> None:
     world = held()
     order = backup_kept(world)
     world.order(seed(world))
@@ -179,8 +174,7 @@ def test_orders_of_a_scheduler_that_was_replaced_are_refused() -> None:
     assert [sending.name for sending in world.of(SendBackup)] == [NAME]
 
 
-def test_no_secret_is_shown() -> None:
-    """Neither the model nor a command says what the way in holds, nor does any remark."""
+def test_upload_secrets_appear_in_no_repr_or_log_message() -> None:
     world = serving()
     world.order(backup())
     assert "planted" not in repr(world.model)

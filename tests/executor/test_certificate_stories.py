@@ -1,4 +1,4 @@
-"""A member with TLS: its key, its certificate, and another one in time."""
+"""How the executor of a TLS member creates its key, and obtains and renews its certificate."""
 
 from __future__ import annotations
 
@@ -35,7 +35,6 @@ def serving() -> World:
 
 
 def test_etcd_waits_for_its_certificate() -> None:
-    """It would not start without one."""
     world = launched_with_tls()
     assert world.started == []
     assert [one.public_key for one in world.certificate_requests] == ["key 1"]
@@ -47,8 +46,7 @@ def test_etcd_waits_for_its_certificate() -> None:
     assert "--key-file=key" in start.arguments
 
 
-def test_a_key_that_cannot_be_made_is_tried_again() -> None:
-    """After a second each time: nothing works without one."""
+def test_failed_key_generation_is_retried_every_second() -> None:
     world = World()
     world.boot()
     world.feed(launched(SECURE))
@@ -64,7 +62,6 @@ def test_a_key_that_cannot_be_made_is_tried_again() -> None:
 
 
 def test_a_member_without_tls_makes_no_key() -> None:
-    """It asks nobody for anything."""
     world = World()
     world.serve()
     assert (world.keys_made, world.certificate_requests) == (0, [])
@@ -79,8 +76,8 @@ def test_a_lost_request_is_repeated() -> None:
     assert world.keys_made == 1
 
 
-def test_it_is_renewed_while_etcd_runs() -> None:
-    """Not before it is time, for the same key, and etcd stays as it is."""
+def test_the_certificate_is_renewed_when_due_without_restarting_etcd() -> None:
+    """The key stays the same."""
     world = serving()
     world.pass_time(9.9 * DAY)
     world.settle()
@@ -95,8 +92,7 @@ def test_it_is_renewed_while_etcd_runs() -> None:
     assert (world.started, world.model.phase) == ([1], "running")
 
 
-def test_without_a_scheduler_it_goes_on_asking() -> None:
-    """Now and then, for as long as it takes; etcd runs on."""
+def test_an_unanswered_renewal_request_is_repeated_once_a_minute() -> None:
     world = serving()
     world.pass_time(10 * DAY)
     asked = len(world.certificate_requests)
@@ -107,8 +103,8 @@ def test_without_a_scheduler_it_goes_on_asking() -> None:
     assert world.model.phase == "running"
 
 
-def test_a_certificate_that_cannot_be_used_changes_nothing() -> None:
-    """The one before stays, and another one is asked for."""
+def test_an_unusable_certificate_is_logged_and_another_is_requested() -> None:
+    """etcd keeps running with the previous certificate."""
     world = serving()
     world.order(signed("for another key"))
     world.fail(world.of(InstallCertificate)[0], "key values mismatch")
@@ -120,8 +116,8 @@ def test_a_certificate_that_cannot_be_used_changes_nothing() -> None:
     assert world.model.phase == "running"
 
 
-def test_an_expired_authority_is_asked_once_a_minute() -> None:
-    """Its certificates are refused, each with a line in the log."""
+def test_an_expired_ca_causes_only_one_request_a_minute() -> None:
+    """Each rejected certificate adds a line to the log."""
     world = launched_with_tls()
     world.order(signed(renew_after=30.0))
     world.settle()
@@ -136,8 +132,7 @@ def test_an_expired_authority_is_asked_once_a_minute() -> None:
     assert 4 <= len(world.certificate_requests) <= 7
 
 
-def test_after_a_crash_it_has_its_certificate_still() -> None:
-    """etcd is started again without asking anybody."""
+def test_a_crashed_etcd_restarts_without_waiting_for_a_new_certificate() -> None:
     world = serving()
     world.disconnect()
     world.etcd_exits(1)
@@ -147,7 +142,7 @@ def test_after_a_crash_it_has_its_certificate_still() -> None:
 
 
 @pytest.mark.parametrize("renew", [False, True])
-def test_it_reports_the_expiry_to_a_new_scheduler(renew) -> None:
+def test_the_expiry_is_reported_to_a_new_scheduler(renew) -> None:
     """That scheduler may also have the certificate renewed early."""
     world = serving()
     world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))
@@ -159,7 +154,7 @@ def test_it_reports_the_expiry_to_a_new_scheduler(renew) -> None:
     ("reason", "epoch"),
     [("its certificate is not trusted: certificate has expired", 3), ("no space left", 0)],
 )
-def test_it_reports_a_certificate_that_the_loaded_cas_reject(reason, epoch) -> None:
+def test_a_certificate_that_the_loaded_cas_reject_is_reported(reason, epoch) -> None:
     """A restart would help then, but not with a full disk."""
     world = serving()
     world.order(signed("another"))

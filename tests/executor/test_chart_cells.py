@@ -1,4 +1,4 @@
-"""Every (phase, event) of the executor's chart: a row, ignored with a reason, or IllegalEvent."""
+"""Each event in each phase of the executor's chart is handled, ignored or raises IllegalEvent."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ WORK: tuple[Command, ...] = (
 
 
 def orders(world: World) -> list[bytes]:
-    """Of this attempt, of an earlier and of a later one."""
+    """Return encoded orders of the current, an earlier and a later reseed attempt."""
     made = [snapshot(), hold(), measure(), extend(), release()]
     made += [seed(world, sha256="aa")] if world.reports else []
     later = [hold(3), hold(3, in_force=2), release(3), release(3, in_force=2), snapshot(3)]
@@ -197,7 +197,7 @@ def orders(world: World) -> list[bytes]:
 
 
 def examples(name: str, world: World) -> Iterator[Event]:
-    """Events of that name that differ in what conditions may look at."""
+    """Yield events called `name` that differ in the fields that the chart's conditions read."""
     model: Model = world.model
     run = model.etcd.run
     failed: list[Command] = [
@@ -276,8 +276,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
 
 @pytest.mark.parametrize(("phase", "name"), list(product(DEFINITION.states, EVENTS)))
 def test_every_cell_is_a_legal_step_or_an_illegal_event(phase: str, name: str) -> None:
-    """Whatever the event says, the step lets out a legal phase and a wake-up in the future, or the
-    chart calls the event impossible and the model stands."""
+    """A legal step ends in a known phase, and its wake-up time, if any, is in the future."""
     world = WORLDS[phase]()
     model = world.model
     assert model.phase == phase

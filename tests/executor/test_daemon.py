@@ -74,7 +74,7 @@ class Daemon:
             "MESOS_SUBSCRIPTION_BACKOFF_MAX": "500ms",
             "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": "10secs",
             "PATH": os.environ["PATH"],
-            # What etcd would take for an option of its own.
+            # etcd would read this as an option if the executor passed it on.
             "ETCD_NAME": "not-this",
             **environment,
         }
@@ -90,7 +90,7 @@ class Daemon:
             )
 
     def run(self) -> int:
-        """From nothing to RUNNING; returns etcd's process id."""
+        """Start the executor, launch its task, and return etcd's process ID once it serves."""
         self.start()
         self.agent.next_subscription()
         self.agent.launch(TASK, self.spec.to_json())
@@ -98,6 +98,7 @@ class Daemon:
         return self.running()
 
     def running(self) -> int:
+        """Wait for a healthy TASK_RUNNING, and return etcd's process ID."""
         return int(said(self.agent.next_update(state="TASK_RUNNING", healthy=True))["pid"])
 
     def put(self, key: str) -> None:
@@ -123,8 +124,8 @@ class Daemon:
         for name, lines in (("stderr", 10), ("executor.log", 40), ("etcd.log", 10)):
             if (path := self.sandbox / name).exists():
                 # Shown only for a test that fails.
-                said = path.read_text(errors="replace").splitlines()[-lines:]
-                print(f"{name} ends with:", *said, sep="\n")
+                tail = path.read_text(errors="replace").splitlines()[-lines:]
+                print(f"{name} ends with:", *tail, sep="\n")
 
 
 def said(status: dict[str, Any]) -> dict[str, str]:
@@ -137,20 +138,20 @@ def gone(pid: int) -> bool:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
         return True
-    # Nobody reaps an orphan in some containers.
+    # Some containers have no init process that reaps orphans.
     return state == "Z"
 
 
 @pytest.fixture
 def make(tmp_path: Path) -> Iterator[Callable[..., Daemon]]:
-    made: list[Daemon] = []
+    daemons: list[Daemon] = []
 
     def one(version: str = VERSIONS[-1]) -> Daemon:
-        made.append(Daemon(tmp_path, version))
-        return made[-1]
+        daemons.append(Daemon(tmp_path, version))
+        return daemons[-1]
 
     yield one
-    for daemon in made:
+    for daemon in daemons:
         daemon.close()
 
 
@@ -160,8 +161,9 @@ def daemon(make: Callable[..., Daemon]) -> Daemon:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_its_whole_life(make: Callable[..., Daemon], version: str) -> None:
-    """Subscribe, STARTING, RUNNING with what the scheduler wants to know, KILL, KILLED, exit 0."""
+def test_the_executor_reports_starting_running_and_killed_then_exits(
+    make: Callable[..., Daemon], version: str
+) -> None:
     daemon = make(version)
     daemon.start()
     assert daemon.agent.next_subscription() == {
@@ -186,7 +188,7 @@ def test_its_whole_life(make: Callable[..., Daemon], version: str) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_killed_etcd_comes_back_with_its_data(make: Callable[..., Daemon], version: str) -> None:
-    """kill -9 of etcd: unhealthy, then healthy on the same data, the task RUNNING all along."""
+    """The task stays RUNNING, and is unhealthy until etcd has restarted."""
     daemon = make(version)
     pid = daemon.run()
     daemon.put("kept")
@@ -208,8 +210,7 @@ def test_etcd_dies_with_its_executor(daemon: Daemon) -> None:
 
 
 def test_a_stopped_etcd_is_killed_after_the_grace_period(daemon: Daemon) -> None:
-    """SIGTERM does nothing to a process under SIGSTOP; SIGKILL does, and only then KILLED is
-    said."""
+    """SIGTERM has no effect under SIGSTOP.  TASK_KILLED is reported only after SIGKILL."""
     pid = daemon.run()
     os.kill(pid, signal.SIGSTOP)
     daemon.agent.kill(TASK, grace_seconds=0.5)
@@ -219,8 +220,7 @@ def test_a_stopped_etcd_is_killed_after_the_grace_period(daemon: Daemon) -> None
     assert daemon.exit_status() == 0
 
 
-def test_sigterm_is_an_orderly_end(daemon: Daemon) -> None:
-    """SIGTERM to the executor: etcd is stopped, the end told, exit 0."""
+def test_sigterm_stops_etcd_reports_killed_and_exits_with_0(daemon: Daemon) -> None:
     pid = daemon.run()
     assert daemon.process is not None
     daemon.process.terminate()
@@ -229,7 +229,7 @@ def test_sigterm_is_an_orderly_end(daemon: Daemon) -> None:
     assert daemon.exit_status() == 0
 
 
-def test_shutdown_without_acknowledgement_ends_all_the_same(daemon: Daemon) -> None:
+def test_shutdown_completes_without_an_acknowledgement(daemon: Daemon) -> None:
     """An agent that shuts us down may be too busy to acknowledge."""
     pid = daemon.run()
     daemon.agent.acknowledges = False
@@ -239,9 +239,8 @@ def test_shutdown_without_acknowledgement_ends_all_the_same(daemon: Daemon) -> N
     assert daemon.exit_status() == 0
 
 
-def test_an_agent_that_comes_back_gets_what_it_missed(daemon: Daemon) -> None:
-    """etcd serves on while the agent is away; what it had taken is named when subscribing, under
-    its first uuid, and the crash in between is sent."""
+def test_a_restarted_agent_receives_the_updates_that_it_missed(daemon: Daemon) -> None:
+    """SUBSCRIBE lists the unacknowledged updates.  A crash during the outage is reported next."""
     daemon.agent.acknowledges = False
     pid = daemon.run()
     daemon.agent.stop()
@@ -269,7 +268,7 @@ def _status(daemon: Daemon) -> object:
         return None
 
 
-def test_without_checkpoint_it_goes_with_its_agent(daemon: Daemon) -> None:
+def test_without_checkpointing_the_executor_exits_with_its_agent(daemon: Daemon) -> None:
     """MESOS_CHECKPOINT=0 is not true, though the text is not empty."""
     daemon.start(MESOS_CHECKPOINT="0")
     daemon.agent.next_subscription()
@@ -281,7 +280,7 @@ def test_without_checkpoint_it_goes_with_its_agent(daemon: Daemon) -> None:
 
 
 def test_a_busy_port_fails_the_task(daemon: Daemon) -> None:
-    """With the port in the message; the executor has done its work and exits with 0."""
+    """The message names the port.  The executor itself has not failed, so it exits with 0."""
     daemon.spec = evolve(daemon.spec, client_port=daemon.agent.port)
     daemon.start()
     daemon.agent.next_subscription()
@@ -292,9 +291,8 @@ def test_a_busy_port_fails_the_task(daemon: Daemon) -> None:
     assert daemon.exit_status() == 0
 
 
-def test_what_etcd_must_not_find_in_its_environment(daemon: Daemon) -> None:
-    """A web proxy, which it would ask for its peers, and the agent's token, which is in no log
-    either."""
+def test_etcd_inherits_neither_proxy_variables_nor_the_agent_token(daemon: Daemon) -> None:
+    """etcd would use a proxy to reach its peers.  The token must not appear in any log either."""
     daemon.agent.token = "eyJhbGciOiJIUzI1NiJ9.e30.c2lnbmF0dXJl"
     daemon.start(
         MESOS_EXECUTOR_AUTHENTICATION_TOKEN=daemon.agent.token,
@@ -314,8 +312,8 @@ def test_what_etcd_must_not_find_in_its_environment(daemon: Daemon) -> None:
     assert daemon.agent.token not in variables + written
 
 
-def test_an_update_that_the_agent_refuses_is_never_named(daemon: Daemon) -> None:
-    """By one that is, the agent's process would end, and each time that it is started again."""
+def test_a_refused_update_is_not_listed_when_resubscribing(daemon: Daemon) -> None:
+    """An invalid update in SUBSCRIBE would crash the agent after each of its restarts."""
     daemon.agent.refuses_updates = (400, "Failed to validate Executor::Call: Not a valid UUID")
     daemon.start()
     daemon.agent.next_subscription()
@@ -326,8 +324,8 @@ def test_an_update_that_the_agent_refuses_is_never_named(daemon: Daemon) -> None
     assert daemon.agent.next_subscription()["unacknowledged_updates"] == []
 
 
-def test_no_memory_is_written_into_the_sandbox(daemon: Daemon) -> None:
-    """Whoever may read logs could read core files there, too: they hold the private key."""
+def test_core_dumps_are_disabled_for_the_executor_and_etcd(daemon: Daemon) -> None:
+    """A core file holds the private key, and any user who may read the logs could read it."""
     before = resource.getrlimit(resource.RLIMIT_CORE)
     resource.setrlimit(resource.RLIMIT_CORE, (before[1], before[1]))
     try:
@@ -339,8 +337,7 @@ def test_no_memory_is_written_into_the_sandbox(daemon: Daemon) -> None:
         assert resource.prlimit(pid, resource.RLIMIT_CORE)[0] == 0
 
 
-def test_the_log_is_in_the_sandbox(daemon: Daemon) -> None:
-    """What happened, and the highest epoch seen."""
+def test_the_logs_and_the_epoch_are_written_to_the_sandbox(daemon: Daemon) -> None:
     daemon.run()
     # A step is logged once its commands are released: the agent may hear of it first.
     log = daemon.sandbox / "executor.log"
@@ -349,8 +346,7 @@ def test_the_log_is_in_the_sandbox(daemon: Daemon) -> None:
     assert json.loads((daemon.sandbox / "executor.json").read_text())["epoch"] == 1
 
 
-def test_outside_of_mesos_it_says_so() -> None:
-    """One line, exit status 2."""
+def test_outside_of_mesos_the_executor_prints_one_line_and_exits_with_2() -> None:
     done = subprocess.run(
         OURS,
         env={"PATH": os.environ["PATH"]},
@@ -362,8 +358,7 @@ def test_outside_of_mesos_it_says_so() -> None:
     assert b"not started by a Mesos agent" in done.stderr
 
 
-def test_it_stays_small() -> None:
-    """None of what makes other daemons large is imported."""
+def test_the_executor_imports_no_large_libraries() -> None:
     large = (
         "{'grpc','etcd3','kazoo','starlette','uvicorn','asyncio','cattrs','hypothesis','sqlite3'}"
     )
@@ -372,8 +367,10 @@ def test_it_stays_small() -> None:
     assert done.stdout.strip() == b"set()"
 
 
-def test_an_agent_with_tls(make: Callable[..., Daemon], tmp_path: Path) -> None:
-    """The executor reads the variables that Mesos' own ones do."""
+def test_the_executor_connects_to_an_agent_over_tls(
+    make: Callable[..., Daemon], tmp_path: Path
+) -> None:
+    """It reads the same environment variables as Mesos' own executors."""
     daemon = make()
     (tmp_path / "front").mkdir()
     with tls_front(daemon.agent.endpoint, tmp_path / "front") as front:
@@ -393,8 +390,10 @@ def test_an_agent_with_tls(make: Callable[..., Daemon], tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("lacks", ["TLS", "a certificate", "the agent's authority"])
-def test_one_that_its_agent_does_not_understand(daemon: Daemon, tmp_path: Path, lacks: str) -> None:
-    """With its last words people read which flag of the agent helps."""
+def test_a_tls_mismatch_names_the_agent_flag_that_fixes_it(
+    daemon: Daemon, tmp_path: Path, lacks: str
+) -> None:
+    """The hint is derived from the end of the executor's stderr."""
     for name in ("front", "another"):
         (tmp_path / name).mkdir()
     stderr = tmp_path / "stderr"

@@ -1,4 +1,4 @@
-"""Every order of holds, releases, exits of etcd and faults, on the real controller.
+"""Explore every interleaving of holds, releases, etcd exits and faults on the real controller.
 
 The checks never read the controller's model.  The executor itself does not crash here, because
 Mesos then destroys its container.
@@ -35,7 +35,7 @@ from tests.executor.world import CONTROLLER, SPEC, TASK, World, health
 
 
 class Host(Environment):
-    """What is true of etcd, the disk and the scheduler."""
+    """The actual state of etcd, the disk and the scheduler."""
 
     local = (StartEtcd, SignalEtcd, ReadLog)
     instant = (SendMessage, SendUpdate, ProbeMember)
@@ -124,7 +124,7 @@ class Host(Environment):
                 raise AssertionError(f"unexpected {command}")
         return None
 
-    # The promises
+    # Invariants
 
     def check(self, _model):
         self.releasing = False
@@ -151,7 +151,7 @@ class Host(Environment):
 
 
 def rank(order):
-    """A release is the last order of its generation."""
+    """Return an order's sort key.  A release is the last order of its generation."""
     return order.generation, isinstance(order, Release)
 
 
@@ -204,7 +204,7 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
         pytest.param(TWO_SCHEDULERS, 0, 3, 0, id="three faults", marks=pytest.mark.long),
     ],
 )
-def test_hold_and_release(orders, exits, faults, seconds):
+def test_holds_and_releases_are_obeyed_in_every_interleaving(orders, exits, faults, seconds):
     result = search(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
     assert result, str(result)
     assert {"starting", "running", "restarting", "holding", "held"}.isdisjoint(result.unreached)

@@ -38,7 +38,7 @@ def test_earlier_schedulers_can_read_reports_before_and_after_the_attempt() -> N
         assert b'"extended"' not in encode(world.report)
 
 
-def test_a_member_that_is_not_held_or_has_no_snapshot_refuses() -> None:
+def test_an_extension_is_refused_without_a_hold_or_a_snapshot() -> None:
     world = surviving()
     world.order(extend())
     world.settle()
@@ -61,8 +61,8 @@ def test_a_failed_second_extension_leaves_the_first_one() -> None:
     assert (world.report.failed, world.report.extended) == ("extend", first)
 
 
-def test_the_next_scheduler_is_not_told_of_a_failure_with_an_earlier_one() -> None:
-    """Whether it fails before or after the takeover."""
+def test_a_failed_extension_is_not_reported_to_the_next_scheduler() -> None:
+    """The extension may fail before or after the takeover."""
     for before in (True, False):
         world = held()
         world.order(extend())
@@ -75,7 +75,7 @@ def test_the_next_scheduler_is_not_told_of_a_failure_with_an_earlier_one() -> No
         assert (world.report.standing, world.report.failed) == (ExecutorState.HELD, "")
 
 
-def test_the_order_to_seed_ends_an_extension_that_takes_too_long() -> None:
+def test_a_seed_order_cancels_a_running_extension() -> None:
     world = held()
     own = world.report.snapshot
     world.order(extend())

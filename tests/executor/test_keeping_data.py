@@ -27,7 +27,7 @@ def serving() -> World:
 
 
 def data(world: World) -> dict[str, str]:
-    """The data of the last status update."""
+    """Return the data of the last status update."""
     return dict(json.loads(list(world.at_agent.values())[-1].data))
 
 
@@ -102,7 +102,7 @@ def test_keeps_data_that_was_taken_over_although_etcd_cannot_be_started() -> Non
     ("log", "disk_full"), [("", True), ("write 0.wal: no space left on device", False)]
 )
 def test_reports_a_full_disk(log: str, disk_full: bool) -> None:
-    """Either the disk or etcd's log tells.  These crashes do not make the member a crashing one."""
+    """The disk or etcd's log shows the cause.  These crashes do not count towards a crash loop."""
     world = serving()
     crash_loop(world, 1, log, disk_full=disk_full)
     assert data(world)[DOWN] == Down.DISK_FULL

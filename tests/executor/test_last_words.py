@@ -1,4 +1,4 @@
-"""Why etcd ended, out of its log: what etcd really writes, and what nobody should be shown."""
+"""The reason for etcd's exit is extracted from its log, and is safe to display."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.waiting import LIMIT
 
 
 def ended(version: str, folder: Path, *options: str) -> str:
-    """How an etcd ended that could not start."""
+    """Run an etcd that cannot start, and return the description of its exit."""
     done = subprocess.run(
         [binary(version), "--logger=zap", "--log-outputs=stderr", *options],
         cwd=folder,
@@ -30,8 +30,9 @@ def ended(version: str, folder: Path, *options: str) -> str:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_what_an_etcd_that_cannot_start_says(version: str, tmp_path: Path) -> None:
-    """Its own reason, and neither the stack that follows it nor the usage."""
+def test_a_startup_error_is_extracted_without_stack_trace_or_usage(
+    version: str, tmp_path: Path
+) -> None:
     unknown = ended(version, tmp_path, "--nonsense=1")
     assert unknown == "exited with status 2 (flag provided but not defined: -nonsense)"
     contradiction = ended(version, tmp_path, "--heartbeat-interval=5000")
@@ -44,7 +45,7 @@ def test_what_an_etcd_that_cannot_start_says(version: str, tmp_path: Path) -> No
 
 
 def listening() -> tuple[str, ...]:
-    """At ports that are nobody's, alone."""
+    """Return the flags for a single-member cluster on free ports."""
     client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     return (
         "--name=new",
@@ -56,8 +57,8 @@ def listening() -> tuple[str, ...]:
     )
 
 
-def test_a_name_in_the_log_is_shown_as_text() -> None:
-    """Whoever reads it may have a terminal."""
+def test_a_logged_error_is_escaped_and_truncated() -> None:
+    """Control characters must not reach the reader's terminal."""
     log = json.dumps({"level": "fatal", "msg": "no \x1b[31mpeer", "error": "y" * 999, "key": "s"})
     said = last_error_in_log(log)
     assert said.startswith(r"no \x1b[31mpeer: yyy")
@@ -72,10 +73,8 @@ def test_a_name_in_the_log_is_shown_as_text() -> None:
         (30, "exited with status 1"),
     ],
 )
-def test_of_a_log_that_a_full_disk_has_cut_off_people_see_what_there_is(
-    left: int, said: str
-) -> None:
-    """And never the raw entry."""
+def test_a_truncated_log_entry_is_reported_as_text_not_raw_json(left: int, said: str) -> None:
+    """A full disk can cut the entry off anywhere."""
     fatal = '{"level":"fatal","caller":"batch_tx.go:282","msg":"failed to commit tx",'
     fatal += '"error":"write db: no space left on device","stacktrace":"go.etcd.io'
     log = '{"level":"info","msg":"serving"}\n' + fatal[:left]
@@ -83,8 +82,8 @@ def test_of_a_log_that_a_full_disk_has_cut_off_people_see_what_there_is(
     assert "{" not in describe_exit(1, log)
 
 
-def test_an_orderly_end_has_no_reason() -> None:
-    """Errors of long ago are in every log."""
+def test_a_clean_exit_or_sigterm_quotes_no_logged_error() -> None:
+    """Every log contains old errors that are unrelated to the exit."""
     log = json.dumps({"level": "error", "msg": "failed to reach a peer", "error": "refused"})
     assert describe_exit(0, log) == "exited with status 0"
     assert describe_exit(-15, log) == "was killed by signal 15"

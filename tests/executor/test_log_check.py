@@ -1,4 +1,4 @@
-"""Whether etcd 3.7 could go on from a member's log: what the log says, and who is told."""
+"""The executor finds and reports the v2 requests and v2 data that block an upgrade of etcd."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
 
 
-def test_a_serving_member_answers() -> None:
-    """As often as it is asked.  One that does not serve yet answers as soon as it does."""
+def test_each_log_check_is_answered_once_the_member_serves() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -35,8 +34,8 @@ def test_a_serving_member_answers() -> None:
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
-def test_the_next_snapshot_leaves_requests_of_v2_behind(version: str, tmp_path: Path) -> None:
-    """etcd up to 3.5 writes them at each start.  None of v3 is taken for one."""
+def test_v2_requests_stop_blocking_after_the_next_snapshot(version: str, tmp_path: Path) -> None:
+    """etcd up to 3.5 writes them at each start.  No v3 request is mistaken for a v2 request."""
     posted = Posted()
     work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=20") as cluster:
@@ -63,7 +62,7 @@ def test_the_next_snapshot_leaves_requests_of_v2_behind(version: str, tmp_path: 
         last_v2_entry(tmp_path)
 
 
-def test_the_order_says_what_is_searched_for() -> None:
+def test_only_the_v2_store_order_searches_the_v2_store() -> None:
     world = World()
     world.boot()
     world.feed(launched())

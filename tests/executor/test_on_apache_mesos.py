@@ -1,4 +1,4 @@
-"""What only a real agent does to executors: it demands proof, kills the late, ends by bad words."""
+"""The executor under a real agent: authentication, agent restarts and disk quotas."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.real, needed]
 
 
 def restart_agent(real: ApacheMesos) -> None:
-    """Returns when the agent is done with its executors: it registers after that."""
+    """Restart the agent and wait until it re-registers, which follows executor recovery."""
     before = _registered(real)
     real.agents[0].restart()
     until(lambda: _registered(real) not in (None, before), "the agent is back")
@@ -43,8 +43,8 @@ def _registered(real: ApacheMesos) -> float | None:
     return at
 
 
-def test_an_agent_that_demands_proof(tmp_path: Path) -> None:
-    """`--authenticate_http_executors`: a member starts, survives its agent's restart, and ends."""
+def test_a_member_runs_on_an_agent_that_authenticates_executors(tmp_path: Path) -> None:
+    """The member starts, survives a restart of its agent, and can be killed."""
     key, credentials = tmp_path / "key", tmp_path / "credentials"
     key.write_text("for this test alone")
     credentials.write_text('{"credentials": [{"principal": "operator", "secret": "none"}]}')
@@ -65,7 +65,7 @@ def test_an_agent_that_demands_proof(tmp_path: Path) -> None:
         update(scheduler, "TASK_KILLED")
 
 
-def test_an_agent_that_has_forgotten_the_executor(tmp_path: Path) -> None:
+def test_the_executor_exits_when_its_agent_has_forgotten_it(tmp_path: Path) -> None:
     """A held member outlives its agent.  When the agent returns without its checkpoints, the
     executor exits, so that a new task can take the data over."""
     with (
@@ -89,7 +89,7 @@ def test_an_agent_that_has_forgotten_the_executor(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_an_agent_restarted_ten_times_under_load_loses_no_member(tmp_path: Path) -> None:
-    """It kills every executor that is not subscribed again two seconds after its return."""
+    """A restarted agent kills every executor that does not resubscribe within two seconds."""
     tasks = [f"etcd-{number}-1" for number in range(1, 4)]
     with (
         mesos(tmp_path / "mesos", agents=1) as real,
@@ -109,7 +109,7 @@ def test_an_agent_restarted_ten_times_under_load_loses_no_member(tmp_path: Path)
 
 @contextmanager
 def busy_machine() -> Iterator[None]:
-    """Every processor has something else to do all the time."""
+    """Keep every CPU busy for the duration of the block."""
     with ExitStack() as ending:
         for _ in range(os.cpu_count() or 1):
             one = ending.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"]))
@@ -125,11 +125,11 @@ made = reports._update_uuid
 reports._update_uuid = lambda *of: made(*of)[:12] + "8" + made(*of)[13:]
 main()
 """
-"""An executor whose updates have UUIDs that Mesos takes for none."""
+"""The source of an executor whose updates have version 8 UUIDs, which Mesos rejects."""
 
 
-def test_an_agent_survives_what_it_refused(tmp_path: Path) -> None:
-    """An update that it does not like would end its process, were it named when subscribing."""
+def test_refused_updates_do_not_crash_a_restarted_agent(tmp_path: Path) -> None:
+    """The agent would crash if SUBSCRIBE listed an invalid update."""
     program = tmp_path / "executor.py"
     program.write_text(OF_VERSION_8)
     with mesos(tmp_path / "mesos", agents=1) as real, Scheduler(real.master.address) as scheduler:
@@ -151,8 +151,8 @@ def _serves(client_url: str) -> bool:
         return False
 
 
-def test_a_second_reseed_within_the_containers_disk(tmp_path: Path) -> None:
-    """Each data directory has 128 MiB of log: the third in a sandbox of 360 MiB would end it."""
+def test_a_second_reseed_stays_within_the_disk_quota(tmp_path: Path) -> None:
+    """Each data directory has 128 MiB of log, so a third would exceed the quota of 360 MiB."""
     strict = {
         "isolation": "posix/cpu,posix/mem,disk/du",
         "enforce_container_disk_quota": "true",
@@ -169,7 +169,8 @@ def test_a_second_reseed_within_the_containers_disk(tmp_path: Path) -> None:
         sha256 = hashlib.sha256(tool.read_bytes()).hexdigest()
 
         def order(kind: type[Order], standing: str, **more: Any) -> dict[str, Any]:
-            """Give it, and wait for a report of that standing, with a snapshot."""
+            """Send an order, and wait for a report of that state (with a snapshot, except for
+            Seed)."""
             since = len(scheduler.events)
             one = kind(task_id=TASK, epoch=2, generation=generation, **more)
             scheduler.call(
@@ -215,6 +216,6 @@ def sandbox(real: ApacheMesos) -> Path:
 
 
 def disk_used(real: ApacheMesos) -> int:
-    """By its executor, as the agent has found it lately."""
+    """Return the executor's disk usage in bytes, as the agent last measured it."""
     (executor,) = get_json(real.agents[0].address, "/monitor/statistics")
     return int(executor["statistics"].get("disk_used_bytes", 0))

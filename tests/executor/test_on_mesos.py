@@ -35,7 +35,7 @@ TASK = "etcd-1-1"
 
 @frozen
 class Mesos:
-    """A master, and how its one agent comes to be killed and started again."""
+    """A master's address, and functions that kill and restart its only agent."""
 
     master: str
     kill_agent: Callable[[], object]
@@ -67,7 +67,7 @@ def launch(
     program: str = "-m etcdmesos.cli.executor",
     disk: float = 1024.0,
 ) -> MemberSpec:
-    """`program` is Python's to run; `disk` is in MiB."""
+    """Launch a single-member cluster.  `program` is passed to Python, and `disk` is in MiB."""
     offer = scheduler.offer()
     peer_port = free_port()
     host = offer["hostname"]
@@ -109,6 +109,8 @@ def launch(
 
 
 def update(scheduler: Scheduler, state: str, since: int = 0, **wanted: Any) -> Json:
+    """Wait for a status update with this state and these fields, and return it."""
+
     def matches(event: Json) -> bool:
         status = event.get("update", {}).get("status", {})
         return status.get("state") == state and all(status.get(k) == v for k, v in wanted.items())
@@ -127,8 +129,7 @@ def etcd_pid(status: Json) -> int:
     return int(json.loads(b64decode(status["data"])).get("pid", 0))
 
 
-def test_launch_serve_kill(mesos: Mesos) -> None:
-    """The states a scheduler sees, in their order, and the executor's exit with status 0."""
+def test_the_scheduler_sees_starting_running_killed_and_exit_status_0(mesos: Mesos) -> None:
     with Scheduler(mesos.master) as scheduler:
         spec = launch(scheduler)
         pid = etcd_pid(update(scheduler, "TASK_RUNNING", healthy=True))
@@ -141,8 +142,8 @@ def test_launch_serve_kill(mesos: Mesos) -> None:
         assert states == ["TASK_STARTING", "TASK_RUNNING", "TASK_KILLED"]
 
 
-def test_shutdown_ends_it_in_order(mesos: Mesos) -> None:
-    """SHUTDOWN, the one call that agents enforce, finds etcd stopped before they have to."""
+def test_shutdown_makes_the_executor_stop_etcd_and_report_killed(mesos: Mesos) -> None:
+    """etcd stops before the agent has to enforce the shutdown."""
     with Scheduler(mesos.master) as scheduler:
         launch(scheduler)
         running_as = update(scheduler, "TASK_RUNNING")
@@ -153,7 +154,7 @@ def test_shutdown_ends_it_in_order(mesos: Mesos) -> None:
 
 
 def test_a_killed_executor_leaves_no_etcd(mesos: Mesos) -> None:
-    """The agent says FAILED, and no member that nobody looks after goes on serving."""
+    """The agent reports TASK_FAILED, and no unsupervised member keeps serving."""
     with Scheduler(mesos.master) as scheduler:
         launch(scheduler)
         pid = etcd_pid(update(scheduler, "TASK_RUNNING"))
@@ -164,8 +165,8 @@ def test_a_killed_executor_leaves_no_etcd(mesos: Mesos) -> None:
         until(lambda: gone(pid), "etcd is gone")
 
 
-def test_the_agent_dies_and_comes_back(mesos: Mesos) -> None:
-    """etcd serves on; what happened meanwhile reaches the scheduler when the agent is back."""
+def test_a_crash_during_an_agent_outage_is_reported_afterwards(mesos: Mesos) -> None:
+    """The outage itself does not stop etcd."""
     with Scheduler(mesos.master) as scheduler:
         spec = launch(scheduler)
         pid = etcd_pid(update(scheduler, "TASK_RUNNING", healthy=True))

@@ -1,4 +1,4 @@
-"""Orders to the executor as a process, over its agent's stream: from a snapshot to a seed."""
+"""A real executor process carries out the reseed orders that arrive through its agent."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def daemon(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Daemon]:
 
 @pytest.fixture
 def tool(daemon: Daemon) -> Iterator[Tool]:
-    """What restores snapshots, as a scheduler serves it."""
+    """Serve the tool that restores snapshots, as a scheduler does."""
     name = "etcdctl" if daemon.version.startswith("3.4") else "etcdutl"
     path = binary(daemon.version, name)
     with QuietServer(
@@ -58,8 +58,9 @@ def served(url: str) -> Callable[[], bool]:
     return leads
 
 
-def test_from_the_snapshot_to_the_seed_and_back(daemon: Daemon, tool: Tool) -> None:
-    """Every order is answered by reports; etcd is the old one, none, the seed, none."""
+def test_the_executor_seeds_from_its_snapshot_and_undoes_the_seed(
+    daemon: Daemon, tool: Tool
+) -> None:
     pid = daemon.run()
     daemon.put("before")
     daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))

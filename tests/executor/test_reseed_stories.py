@@ -1,4 +1,4 @@
-"""Stories of one executor and its orders: held, measured, seeded, undone, released."""
+"""How an executor handles the orders of a reseed: snapshot, hold, measure, seed and release."""
 
 from __future__ import annotations
 
@@ -46,8 +46,7 @@ from tests.executor.world import SPEC, TASK, World, health, launched
 # Orders
 
 
-def test_a_snapshot_is_taken_of_the_running_member() -> None:
-    """Once, however often it is asked for; etcd runs on."""
+def test_repeated_snapshot_orders_take_one_snapshot_while_etcd_runs() -> None:
     world = surviving()
     world.order(snapshot())
     world.order(snapshot())
@@ -62,8 +61,7 @@ def test_a_snapshot_is_taken_of_the_running_member() -> None:
     assert world.etcd_run is not None
 
 
-def test_a_snapshot_that_fails_is_told_and_taken_when_asked_again() -> None:
-    """The reason is the adapter's; with another order it counts no longer."""
+def test_a_failed_snapshot_is_reported_and_retried_on_the_next_order() -> None:
     world = surviving()
     world.order(snapshot())
     world.fail(world.of(SaveSnapshot)[0], "etcd sent nothing for 5 s")
@@ -93,7 +91,7 @@ def test_a_hold_is_on_disk_before_etcd_is_stopped() -> None:
     assert len(world.started) == 1
 
 
-def test_etcd_gets_no_grace_where_its_snapshot_is_saved() -> None:
+def test_a_hold_kills_etcd_at_once_if_a_snapshot_is_saved() -> None:
     """Without quorum it would wait for proposals that hang; the snapshot has what a kill loses."""
     world = surviving()
     world.order(snapshot())
@@ -102,16 +100,15 @@ def test_etcd_gets_no_grace_where_its_snapshot_is_saved() -> None:
     assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGKILL]
 
 
-def test_mesos_hears_that_it_is_held() -> None:
-    """RUNNING and unhealthy, by whose order: the path beside the framework message."""
+def test_a_held_task_is_reported_as_running_and_unhealthy() -> None:
+    """The status update is a second channel besides the framework message."""
     world = held()
     last = list(world.at_agent.values())[-1]
     assert (last.state, last.healthy) == ("TASK_RUNNING", False)
     assert last.message == "held by epoch 4, generation 2"
 
 
-def test_a_hold_that_cannot_be_saved_is_none() -> None:
-    """etcd gets no signal, serves on, and the report says why."""
+def test_a_hold_that_cannot_be_saved_fails_and_leaves_etcd_running() -> None:
     world = surviving()
     world.feed_unsaved(ev.MessageReceived(data=encode(hold())))
     assert not world.of(SignalEtcd)
@@ -136,8 +133,8 @@ def test_a_hold_that_cannot_be_saved_does_not_cancel_an_earlier_stop() -> None:
     assert world.etcd_run == 2
 
 
-def test_a_full_disk_costs_no_signal() -> None:
-    """An order whose epoch can't be saved comes first.  Once there is room, the KILL counts."""
+def test_a_kill_that_arrives_on_a_full_disk_is_not_lost() -> None:
+    """An earlier order's epoch cannot be saved.  etcd is signalled once saves work again."""
     world = World()
     world.serve()
     world.feed_unsaved(ev.MessageReceived(data=encode(snapshot(epoch=9))), failures=99)
@@ -149,8 +146,8 @@ def test_a_full_disk_costs_no_signal() -> None:
     assert world.of(SignalEtcd)
 
 
-def test_what_earlier_tasks_left_on_a_volume_may_go() -> None:
-    """Nobody else knows of it."""
+def test_files_that_earlier_tasks_left_on_a_volume_can_be_discarded() -> None:
+    """Only the executor knows about these files."""
     world = World()
     world.boot()
     world.feed(launched())
@@ -163,8 +160,7 @@ def test_what_earlier_tasks_left_on_a_volume_may_go() -> None:
     assert [command.paths for command in world.of(RemoveKept)] == [left]
 
 
-def test_a_lower_epoch_is_refused_and_told_of_the_higher() -> None:
-    """Nothing changes."""
+def test_an_order_of_a_lower_epoch_is_refused_with_the_current_epoch() -> None:
     world = held()
     saves = len(world.saved)
     world.order(hold(generation=9, epoch=3))
@@ -173,8 +169,7 @@ def test_a_lower_epoch_is_refused_and_told_of_the_higher() -> None:
     assert len(world.saved) == saves
 
 
-def test_a_lower_generation_is_of_an_attempt_that_is_over() -> None:
-    """It is answered, and ignored."""
+def test_a_release_of_an_earlier_generation_is_ignored() -> None:
     world = held()
     world.order(release(generation=1))
     world.settle()
@@ -182,8 +177,8 @@ def test_a_lower_generation_is_of_an_attempt_that_is_over() -> None:
 
 
 @pytest.mark.parametrize("data", [b"\xff{", b"[]", b'{"epoch": 9}', b'{"type": "hold"}'])
-def test_what_is_no_order_is_ignored(data: bytes) -> None:
-    """Whatever it says of epochs."""
+def test_a_message_that_is_not_an_order_is_ignored(data: bytes) -> None:
+    """An epoch in such a message is not saved."""
     world = surviving()
     saves = len(world.saved)
     world.feed(ev.MessageReceived(data=data))
@@ -191,16 +186,15 @@ def test_what_is_no_order_is_ignored(data: bytes) -> None:
     assert world.model.log_message.startswith("ignored")
 
 
-def test_an_order_for_another_task_is_not_ours() -> None:
-    """Not even its epoch."""
+def test_an_order_for_another_task_is_ignored_including_its_epoch() -> None:
     world = surviving()
     world.order(evolve(hold(epoch=9), task_id="etcd-1-2"))
     assert world.model.phase == "running"
     assert world.model.record.epoch == 3
 
 
-def test_before_a_task_and_after_its_end_nothing_is_held() -> None:
-    """An order that comes too early comes again; one that comes too late has nobody."""
+def test_a_hold_before_the_launch_or_after_a_kill_is_ignored() -> None:
+    """The scheduler repeats an order that arrives too early."""
     world = World()
     world.boot()
     world.order(hold())
@@ -219,8 +213,7 @@ def test_before_a_task_and_after_its_end_nothing_is_held() -> None:
 # Held from every phase
 
 
-def test_held_while_preparing() -> None:
-    """etcd is never started; released, it is."""
+def test_a_hold_while_preparing_delays_the_start_until_the_release() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -232,8 +225,7 @@ def test_held_while_preparing() -> None:
     assert world.started == [1]
 
 
-def test_held_while_a_start_is_under_way() -> None:
-    """The process that comes is stopped like any other."""
+def test_a_hold_during_a_start_stops_the_new_process() -> None:
     world = surviving()
     world.etcd_exits(1)
     world.settle()
@@ -245,8 +237,7 @@ def test_held_while_a_start_is_under_way() -> None:
     assert world.model.phase == "held"
 
 
-def test_held_while_it_waits_for_its_restart() -> None:
-    """No restart any more, until it is released."""
+def test_a_hold_after_a_crash_prevents_the_restart() -> None:
     world = surviving()
     world.etcd_exits(1)
     world.order(hold())
@@ -256,8 +247,8 @@ def test_held_while_it_waits_for_its_restart() -> None:
     assert len(world.started) == 1
 
 
-def test_a_log_that_cannot_be_read_is_held_all_the_same() -> None:
-    """Nothing runs; how far its data goes is not known."""
+def test_a_member_with_an_unreadable_log_is_still_held() -> None:
+    """Its commit index is unknown, and is reported as 0."""
     world = surviving()
     world.order(hold())
     for command in world.of(SignalEtcd):
@@ -270,8 +261,8 @@ def test_a_log_that_cannot_be_read_is_held_all_the_same() -> None:
     assert report.reason == "the member's log cannot be read: no write-ahead log"
 
 
-def test_released_it_serves_as_before() -> None:
-    """And a late hold of the same attempt is not obeyed, but answered."""
+def test_a_released_member_serves_and_ignores_late_orders() -> None:
+    """A hold of the next generation is obeyed."""
     world = held()
     world.order(release())
     world.health = health()
@@ -288,8 +279,7 @@ def test_released_it_serves_as_before() -> None:
     assert world.model.phase == "held"
 
 
-def test_released_while_it_is_being_stopped() -> None:
-    """etcd ends first; then it is started again."""
+def test_a_release_while_etcd_stops_restarts_it_after_its_exit() -> None:
     world = surviving()
     world.order(hold())
     world.settle()
@@ -301,7 +291,7 @@ def test_released_while_it_is_being_stopped() -> None:
 
 
 def test_a_renewed_hold_keeps_the_snapshot() -> None:
-    """The data has not been run since; with the next scheduler's epoch too."""
+    """etcd has not run on the data since, so the snapshot is valid for a new scheduler too."""
     world = held()
     world.order(hold(generation=3, epoch=5))
     world.settle()
@@ -314,7 +304,7 @@ def test_a_renewed_hold_keeps_the_snapshot() -> None:
 
 
 def test_a_copy_is_measured_when_there_is_no_snapshot() -> None:
-    """Restarted without quorum, it could not be asked while it ran."""
+    """An etcd that restarted without quorum cannot provide a snapshot while it runs."""
     world = surviving()
     world.order(hold())
     stop(world)
@@ -329,8 +319,8 @@ def test_a_copy_is_measured_when_there_is_no_snapshot() -> None:
     assert world.sandbox.saved == 1
 
 
-def test_a_snapshot_that_the_log_has_gone_beyond_is_taken_anew_of_a_copy() -> None:
-    """It committed more between the snapshot and the hold: a seed from it would lose that."""
+def test_a_snapshot_behind_the_log_is_retaken_from_a_copy() -> None:
+    """A seed from the old snapshot would lose the entries committed between it and the hold."""
     world = held()
     assert world.report.snapshot is not None
     assert world.report.snapshot.applied_index < world.report.commit_index
@@ -343,8 +333,7 @@ def test_a_snapshot_that_the_log_has_gone_beyond_is_taken_anew_of_a_copy() -> No
     assert world.sandbox.saved == taken
 
 
-def test_a_copy_that_fails_is_told() -> None:
-    """The member stays held, and its data is as it was."""
+def test_a_failed_measurement_is_reported_and_the_member_stays_held() -> None:
     world = surviving()
     world.order(hold())
     stop(world)
@@ -355,8 +344,8 @@ def test_a_copy_that_fails_is_told() -> None:
     assert (report.standing, report.failed) == (ExecutorState.HELD, "measure")
 
 
-def test_released_while_a_copy_runs() -> None:
-    """The copy is ended first: there are never two etcds."""
+def test_a_release_cancels_a_running_copy_before_starting_etcd() -> None:
+    """Two etcd processes must never run at once."""
     world = surviving()
     world.order(hold())
     stop(world)
@@ -368,8 +357,7 @@ def test_released_while_a_copy_runs() -> None:
     assert world.model.phase == "starting"
 
 
-def test_what_is_not_held_is_not_measured_nor_seeded() -> None:
-    """The report names the order and why."""
+def test_measure_and_seed_orders_are_refused_without_a_hold() -> None:
     world = surviving()
     world.order(measure())
     world.settle()
@@ -382,8 +370,8 @@ def test_what_is_not_held_is_not_measured_nor_seeded() -> None:
 # Seeded
 
 
-def test_the_seed_is_another_clusters_only_member() -> None:
-    """Own data aside, etcd started with the new token and alone; SEEDED once it runs."""
+def test_the_seed_starts_as_the_only_member_of_a_new_cluster() -> None:
+    """The member's own data is set aside, and etcd gets the new token."""
     world = held()
     world.order(seed(world))
     assert world.saved[-1].seeded == 2
@@ -400,7 +388,7 @@ def test_the_seed_is_another_clusters_only_member() -> None:
 
 
 def test_a_seed_is_restored_once() -> None:
-    """A late hold of its own attempt does not end it, and a second seed changes nothing."""
+    """Late orders of the same attempt, including a hold and a second seed, change nothing."""
     world = seeded()
     order = seed(world)
     for late in (hold(), order, measure(), snapshot()):
@@ -410,8 +398,7 @@ def test_a_seed_is_restored_once() -> None:
     assert len(world.sandbox.restored) == 1
 
 
-def test_another_snapshot_than_the_chosen_is_not_restored() -> None:
-    """Nothing is touched."""
+def test_a_seed_order_with_the_wrong_snapshot_hash_changes_no_data() -> None:
     world = held()
     world.order(seed(world, sha256="ff"))
     world.settle()
@@ -421,7 +408,7 @@ def test_another_snapshot_than_the_chosen_is_not_restored() -> None:
 
 @pytest.mark.parametrize("set_aside", [False, True])
 def test_a_seed_that_cannot_be_restored_is_undone(set_aside: bool) -> None:
-    """However far it came; the same attempt's seed is not tried again, the next one's is."""
+    """The seed is retried only in the next attempt."""
     world = held()
     order = seed(world)
     world.order(order)
@@ -444,7 +431,7 @@ def test_a_seed_that_cannot_be_restored_is_undone(set_aside: bool) -> None:
 
 
 def test_a_failed_seed_is_undone_by_the_next_hold() -> None:
-    """Stopped and reaped, its data set aside, the member's own put back and as it was."""
+    """etcd is stopped, the seed's data is set aside, and the member's own data is put back."""
     world = seeded()
     world.order(hold(generation=3))
     stop(world)
@@ -457,8 +444,7 @@ def test_a_failed_seed_is_undone_by_the_next_hold() -> None:
     assert "--initial-cluster-token=demo/f/1" in world.of(StartEtcd)[0].arguments
 
 
-def test_data_that_cannot_be_put_back_is_not_run() -> None:
-    """Tried again at the next order, not by itself."""
+def test_a_failed_undo_is_retried_only_on_the_next_order() -> None:
     world = seeded()
     world.order(hold(generation=3))
     for command in world.of(SignalEtcd):
@@ -473,8 +459,7 @@ def test_data_that_cannot_be_put_back_is_not_run() -> None:
     assert world.report.standing is ExecutorState.HELD
 
 
-def test_of_failed_seeds_the_last_two_are_kept() -> None:
-    """What was set aside for them is back in its place each time."""
+def test_only_the_last_two_failed_seeds_are_kept() -> None:
     world = seeded()
     for generation in (3, 4, 5):
         world.order(hold(generation=generation))
@@ -488,8 +473,8 @@ def test_of_failed_seeds_the_last_two_are_kept() -> None:
     assert [path for path in world.report.kept if "failed" in path] == failed
 
 
-def test_released_while_it_is_being_seeded() -> None:
-    """The old quorum is back: nothing of the seed runs."""
+def test_a_release_during_seeding_restarts_the_member_on_its_own_data() -> None:
+    """This happens when the old quorum returns."""
     world = held()
     world.order(seed(world))
     world.order(release())
@@ -499,7 +484,7 @@ def test_released_while_it_is_being_seeded() -> None:
 
 
 def test_a_seed_restored_too_late_is_undone() -> None:
-    """The release came while the restore could not be ended any more."""
+    """The release arrives when the restore can no longer be cancelled."""
     world = held()
     world.order(seed(world))
     (restore,) = world.of(RestoreSeed)
@@ -511,8 +496,8 @@ def test_a_seed_restored_too_late_is_undone() -> None:
     assert world.report.standing is ExecutorState.UNHELD
 
 
-def test_a_seed_whose_cluster_is_in_force_is_the_member() -> None:
-    """The next loss of quorum holds it as it is: its data of before stays where it was put."""
+def test_an_accepted_seed_is_not_undone_by_the_next_reseed() -> None:
+    """The seed's data is now the member's own, and the older data stays set aside."""
     world = seeded()
     world.sandbox.accept()
     world.order(snapshot(3))
@@ -530,7 +515,6 @@ def test_a_seed_whose_cluster_is_in_force_is_the_member() -> None:
 
 
 def test_a_seed_that_crashes_is_restarted_like_any_other() -> None:
-    """On its own data, as long as restarts last."""
     world = seeded()
     world.etcd_exits(1)
     world.settle()
@@ -540,12 +524,12 @@ def test_a_seed_that_crashes_is_restarted_like_any_other() -> None:
     assert len(world.started) == 3
 
 
-# The end
+# Termination
 
 
 @pytest.mark.parametrize("phase", ["holding", "held", "measuring", "seeding"])
-def test_a_kill_ends_it_in_every_phase(phase: str) -> None:
-    """What is under way is ended first."""
+def test_a_kill_ends_the_task_in_every_reseed_phase(phase: str) -> None:
+    """Work in progress is stopped first."""
     world = surviving()
     world.order(hold())
     if phase != "holding":
@@ -566,19 +550,17 @@ def test_a_kill_ends_it_in_every_phase(phase: str) -> None:
     assert world.exit is not None
 
 
-# The second line of defence
+# Invariants, which are checked independently of the plans
 
 
-def test_no_start_of_a_held_member_is_let_out() -> None:
-    """Whatever a plan thinks."""
+def test_starting_a_held_member_breaks_an_invariant() -> None:
     world = held()
     start = StartEtcd(run=2, arguments=())
     with pytest.raises(InvariantBroken, match="while the member is held"):
         check(world.model, Step(model=world.model, commands=(start,)))
 
 
-def test_no_seed_but_from_the_chosen_snapshot_is_let_out() -> None:
-    """Hash and path are those that were reported."""
+def test_restoring_the_wrong_snapshot_or_generation_breaks_an_invariant() -> None:
     world = held()
     world.order(seed(world))
     (restore,) = world.of(RestoreSeed)
@@ -589,11 +571,11 @@ def test_no_seed_but_from_the_chosen_snapshot_is_let_out() -> None:
         check(world.model, Step(model=world.model, commands=(evolve(restore, generation=9),)))
 
 
-# What is kept
+# Retention of snapshots and old data
 
 
 def tried(generation: int) -> World:
-    """A member that gave a snapshot in each generation up to this one, and runs again."""
+    """Return a world whose member took a snapshot and was released in each generation so far."""
     world = surviving()
     for number in range(2, generation + 1):
         world.order(snapshot(number))
@@ -606,7 +588,7 @@ def tried(generation: int) -> World:
 
 
 def test_the_two_newest_snapshots_are_kept() -> None:
-    """The data that they were taken of are in their place."""
+    """Older snapshots can be deleted, because the data directory still has their data."""
     world = tried(5)
     assert world.report.kept == ("reseed/4/snapshot.db", "reseed/5/snapshot.db")
     assert sorted(world.sandbox.snapshots) == ["reseed/4/snapshot.db", "reseed/5/snapshot.db"]
@@ -629,7 +611,7 @@ def test_a_snapshot_that_cannot_be_removed_is_listed_until_the_next_one_is_taken
 
 
 def in_its_place() -> World:
-    """A seed that serves."""
+    """Return a world whose seed is serving."""
     world = seeded()
     world.health = health()
     world.pass_time(31.0)
@@ -641,10 +623,9 @@ def in_its_place() -> World:
 @pytest.mark.parametrize(
     ("before", "kept"), [(2, ("reseed/2/snapshot.db", "aside/etcd-1-2")), (3, ())]
 )
-def test_what_a_seeding_set_aside_goes_when_the_scheduler_says_so(
+def test_a_discard_deletes_only_the_files_of_earlier_generations(
     before: int, kept: tuple[str, ...]
 ) -> None:
-    """Once the seed's cluster is in force, and the member serves in it."""
     world = in_its_place()
     world.sandbox.accept()
     world.order(discard(before, in_force=2))
@@ -653,23 +634,23 @@ def test_what_a_seeding_set_aside_goes_when_the_scheduler_says_so(
     assert {*world.sandbox.aside, *world.sandbox.snapshots} == set(kept)
 
 
-def test_what_is_aside_stays_until_the_seed_is_in_force() -> None:
-    """It may have to come back."""
+def test_data_set_aside_is_kept_until_the_seed_is_accepted() -> None:
+    """It is needed to undo the seed."""
     world = in_its_place()
     world.order(discard(9, in_force=1))
     world.settle()
     assert world.report.kept == ("reseed/2/snapshot.db", "aside/etcd-1-2")
 
 
-def test_nothing_goes_while_the_member_is_held() -> None:
+def test_a_held_member_discards_nothing() -> None:
     world = held()
     world.order(discard(9, in_force=2))
     assert not world.of(RemoveKept)
     assert world.report.standing is ExecutorState.HELD
 
 
-def test_what_is_kept_makes_room_beside_a_growing_database() -> None:
-    """The oldest first, as soon as the scheduler says that the seed's cluster is in force."""
+def test_kept_files_are_deleted_to_make_room_for_a_growing_database() -> None:
+    """The oldest file goes first, and only after the scheduler has accepted the seed."""
     world = held()
     limit = 4096 << 20
     task = evolve(world.model.task, disk_bytes=limit)
@@ -693,8 +674,8 @@ def test_what_is_kept_makes_room_beside_a_growing_database() -> None:
     assert [look.room for look in world.of(RemoveKept)] == [evolve(room, spare=())]
 
 
-def test_a_containers_disk_is_its_tasks_and_its_executors() -> None:
-    """A volume is a disk of its own, and what reseeds write is on it."""
+def test_the_disk_limit_is_the_volume_or_the_sum_of_task_and_executor() -> None:
+    """A volume has its own limit, and a reseed writes its files there."""
     disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 1000}}
     volume = {**disk, "disk": {"persistence": {"id": "v"}}}
     info = {"resources": [disk, volume], "executor": {"resources": [disk]}}

@@ -44,7 +44,7 @@ def fetch(url: str = "http://127.0.0.1:1/once", *, sha256: str = BACKUP) -> Fetc
 
 
 def waiting() -> World:
-    """Launched, prepared, and held with nothing in its data directory."""
+    """Return a world whose member is prepared and held, with an empty data directory."""
     world = World()
     world.sandbox.own = world.sandbox.place = "nothing"
     world.boot()
@@ -60,8 +60,7 @@ def fetched() -> World:
     return world
 
 
-def test_it_waits_for_an_order_and_starts_nothing() -> None:
-    """However long that takes; Mesos hears that it is there, and why it does not serve."""
+def test_a_restoring_member_waits_for_an_order_without_starting_etcd() -> None:
     world = waiting()
     world.pass_time(1000.0)
     world.settle()
@@ -70,8 +69,8 @@ def test_it_waits_for_an_order_and_starts_nothing() -> None:
     assert world.saved[-1].held == Held(epoch=4, generation=2)
 
 
-def test_it_fetches_restores_and_serves() -> None:
-    """The scheduler hears of each; from then on it is a member like any other."""
+def test_a_restoring_member_fetches_the_backup_restores_it_and_serves() -> None:
+    """Each step is reported.  Afterwards etcd is restarted after a crash, as usual."""
     world = fetched()
     report = world.report
     assert (report.standing, report.generation) == (ExecutorState.HELD, 2)
@@ -88,7 +87,7 @@ def test_it_fetches_restores_and_serves() -> None:
 
 
 def test_an_order_that_is_repeated_fetches_once() -> None:
-    """While it is under way, and when it is done."""
+    """The order is repeated both during and after the download."""
     world = waiting()
     world.order(fetch())
     world.order(fetch())
@@ -98,8 +97,8 @@ def test_an_order_that_is_repeated_fetches_once() -> None:
     assert not world.of(FetchSnapshot)
 
 
-def test_the_next_scheduler_has_an_address_of_its_own() -> None:
-    """What comes from the old one is ended; its end is no failure of the order in force."""
+def test_a_fetch_from_a_new_url_cancels_the_running_download() -> None:
+    """A new scheduler has its own URL.  The cancellation is not reported as a failure."""
     world = waiting()
     world.order(fetch())
     world.order(fetch("http://127.0.0.1:1/another"))
@@ -111,8 +110,8 @@ def test_the_next_scheduler_has_an_address_of_its_own() -> None:
     assert (world.report.failed, world.report.snapshot is not None) == ("", True)
 
 
-def test_another_backup_takes_the_place_of_the_first() -> None:
-    """As the scheduler that made it of a data directory may be gone, and the next made another."""
+def test_fetching_another_backup_replaces_the_first() -> None:
+    """Each scheduler that restores from a data directory makes its own backup of it."""
     world = fetched()
     world.order(fetch("http://127.0.0.1:1/another", sha256="c" * 64))
     world.settle()
@@ -120,8 +119,7 @@ def test_another_backup_takes_the_place_of_the_first() -> None:
     assert world.report.snapshot.sha256 == "c" * 64
 
 
-def test_what_cannot_be_fetched_is_told_and_fetched_when_ordered_again() -> None:
-    """The reason is the adapter's, and nothing is started."""
+def test_a_failed_fetch_is_reported_and_retried_on_the_next_order() -> None:
     world = waiting()
     world.order(fetch())
     world.fail(world.of(FetchSnapshot)[0], "the backup ends after 7 of 20512 bytes")
@@ -133,8 +131,8 @@ def test_what_cannot_be_fetched_is_told_and_fetched_when_ordered_again() -> None
     assert (world.report.failed, world.report.snapshot is not None) == ("", True)
 
 
-def test_a_restore_that_fails_leaves_it_waiting() -> None:
-    """The scheduler ends it then; it never starts empty."""
+def test_a_failed_restore_leaves_the_member_held() -> None:
+    """etcd must never start empty.  The scheduler kills the task instead."""
     world = fetched()
     world.order(seed(world))
     restoring = world.of(RestoreSeed)[0]
@@ -146,8 +144,8 @@ def test_a_restore_that_fails_leaves_it_waiting() -> None:
     assert world.started == []
 
 
-def test_no_other_order_makes_it_start_empty() -> None:
-    """Not even a release, which is for members that have data."""
+def test_no_order_makes_a_restoring_member_start_empty() -> None:
+    """That includes a release, which is meant for members that have data."""
     for given in (release(), release(3), measure(), snapshot(), hold(3), seed(waiting())):
         world = waiting()
         world.order(given)
@@ -157,8 +155,8 @@ def test_no_other_order_makes_it_start_empty() -> None:
         assert world.started == []
 
 
-def test_a_member_with_data_of_its_own_becomes_the_cluster_out_of_a_backup() -> None:
-    """Once it is held; and when that comes to nothing, its own data is in its place again."""
+def test_a_member_with_data_restores_a_backup_only_when_held() -> None:
+    """A release then puts the member's own data back."""
     world = World()
     world.serve()
     world.order(fetch())
@@ -180,8 +178,7 @@ def test_a_member_with_data_of_its_own_becomes_the_cluster_out_of_a_backup() -> 
     assert (world.report.standing, world.sandbox.place) == (ExecutorState.UNHELD, own)
 
 
-def test_a_kill_ends_it_at_any_point() -> None:
-    """With what is under way."""
+def test_a_kill_during_the_download_ends_the_task() -> None:
     from etcdmesos.executor.events import KillAsked
 
     world = waiting()
@@ -193,8 +190,7 @@ def test_a_kill_ends_it_at_any_point() -> None:
     assert world.exit is not None
 
 
-def test_the_invariant_is_checked_apart_from_the_plans() -> None:
-    """A step that would start etcd empty is not let out."""
+def test_starting_a_restoring_member_empty_breaks_an_invariant() -> None:
     world = waiting()
     model = evolve(world.model.reseed, released=True)
     before = world.model

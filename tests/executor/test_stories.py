@@ -1,4 +1,4 @@
-"""What the executor does, told as stories against the legal world; each states its rule."""
+"""The executor's life cycle in the simulated `World`: launch, crashes, kills and agent outages."""
 
 from __future__ import annotations
 
@@ -45,6 +45,7 @@ KILL = ev.KillAsked(task_id=TASK, grace_seconds=None)
 
 
 def last(world: World) -> tuple[str, str]:
+    """Return the state and the message of the last status update that the agent stored."""
     update = list(world.at_agent.values())[-1]
     return update.state, update.message
 
@@ -52,8 +53,7 @@ def last(world: World) -> tuple[str, str]:
 # From LAUNCH to serving
 
 
-def test_from_launch_to_serving() -> None:
-    """STARTING is said with the start, RUNNING once Status says voter with a leader."""
+def test_the_task_is_starting_until_etcd_is_a_voter_with_a_leader() -> None:
     world = World()
     world.health = health(leader="")
     world.boot()
@@ -79,8 +79,8 @@ def test_from_launch_to_serving() -> None:
     }
 
 
-def test_the_tool_that_restores_is_fetched_before_it_is_needed() -> None:
-    """Once other members have had time to start; again when the scheduler did not answer."""
+def test_the_restore_tool_is_fetched_before_it_is_needed() -> None:
+    """The download waits until other members have had time to start, and is retried on failure."""
     world = World(evolve(SETTINGS, tool=TOOL))
     world.boot()
     world.feed(launched())
@@ -97,7 +97,7 @@ def test_the_tool_that_restores_is_fetched_before_it_is_needed() -> None:
 
 
 def test_a_learner_stays_starting() -> None:
-    """A learner knows a leader, and is no voter."""
+    """A learner has a leader, but is not a voter."""
     world = World()
     world.health = health(learner=True)
     world.serve()
@@ -112,8 +112,7 @@ def test_a_learner_stays_starting() -> None:
     ("age", "pace"), [(0.0, 0.05), (4.0, 0.05), (10.0, 0.25), (40.0, 1.0), (70.0, 5.0)]
 )
 def test_a_starting_member_is_probed_quickly_at_first(age: float, pace: float) -> None:
-    """Others wait for RUNNING, so the first seconds are watched closely; after a minute, seconds
-    count less."""
+    """Other members wait for RUNNING.  After a minute, a few more seconds matter less."""
     world = World()
     world.health = health(leader="")
     world.serve()
@@ -127,8 +126,7 @@ def test_a_starting_member_is_probed_quickly_at_first(age: float, pace: float) -
     assert world.wake_at == pytest.approx(asked_at + pace) or age < 5 <= asked_at - 1000.0
 
 
-def test_a_bad_description_fails_the_task_and_ends_the_executor() -> None:
-    """What cannot be understood is not guessed."""
+def test_an_invalid_member_spec_fails_the_task_and_ends_the_executor() -> None:
     world = World()
     world.boot()
     world.feed(ev.TaskLaunched(task_id=TASK, data=b'{"name": 1}', task_info="{}"))
@@ -141,7 +139,7 @@ def test_a_bad_description_fails_the_task_and_ends_the_executor() -> None:
 
 
 def test_an_older_epoch_is_refused() -> None:
-    """A scheduler that was replaced launches nothing where its successor was heard of."""
+    """A replaced scheduler cannot launch a task once the executor knows its successor's epoch."""
     world = World(record=ExecutorRecord(epoch=4))
     world.boot()
     world.feed(launched())
@@ -150,8 +148,8 @@ def test_an_older_epoch_is_refused() -> None:
     assert "epoch is 3, but the newest is 4" in last(world)[1]
 
 
-def test_a_second_task_fails_and_the_first_goes_on() -> None:
-    """One executor runs one member; that one must not suffer for another's mistake."""
+def test_a_second_task_fails_and_the_first_keeps_running() -> None:
+    """An executor runs only one member."""
     world = World()
     world.serve()
     world.feed(launched(task_id="another"))
@@ -162,8 +160,7 @@ def test_a_second_task_fails_and_the_first_goes_on() -> None:
     assert world.etcd_run == 1
 
 
-def test_what_is_in_the_way_fails_the_task() -> None:
-    """Nothing was started, and the reason is told."""
+def test_a_failed_preparation_fails_the_task_with_its_reason() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -173,8 +170,7 @@ def test_what_is_in_the_way_fails_the_task() -> None:
     assert "Address already in use" in last(world)[1]
 
 
-def test_a_member_goes_on_from_its_own_data() -> None:
-    """A task that is told where an earlier one left the data takes it over before etcd starts."""
+def test_a_new_task_takes_over_the_data_of_an_earlier_task() -> None:
     world = World()
     world.boot()
     world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
@@ -186,7 +182,7 @@ def test_a_member_goes_on_from_its_own_data() -> None:
 
 
 def test_a_member_whose_data_is_gone_is_never_started() -> None:
-    """Empty, it would have forgotten its votes; the scheduler hears that it need not try again."""
+    """An empty member would have forgotten its votes.  The failure is reported as permanent."""
     world = World()
     world.boot()
     world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
@@ -199,8 +195,7 @@ def test_a_member_whose_data_is_gone_is_never_started() -> None:
     assert world.model.etcd.run == 0
 
 
-def test_no_etcd_without_a_durable_epoch() -> None:
-    """A sandbox that cannot be written to fails the task before etcd is started."""
+def test_etcd_is_not_started_if_the_epoch_cannot_be_saved() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -212,8 +207,8 @@ def test_no_etcd_without_a_durable_epoch() -> None:
     assert world.model.etcd.run == 0
 
 
-def test_large_writes_do_not_fill_the_disk() -> None:
-    """Up to 3.5 etcd would keep as many as 100,000 in its log, whatever their size."""
+def test_the_snapshot_count_is_derived_from_the_disk_size() -> None:
+    """By default etcd up to 3.5 keeps 100,000 entries, so large writes would fill the disk."""
     world = World()
     world.boot()
     disk = {"name": "disk", "scalar": {"value": 4096}}
@@ -229,7 +224,7 @@ def test_large_writes_do_not_fill_the_disk() -> None:
 
 
 def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
-    """1, 2, 4, 8, 16 s, and each change of health is reported."""
+    """The pauses are 1, 2, 4, 8 and 16 s.  Each change of health is reported."""
     world = World()
     world.serve()
     for crash in range(RESTARTS_MAX):
@@ -250,8 +245,8 @@ def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
     ]
 
 
-def test_an_etcd_that_reads_its_data_again_is_told_from_one_that_is_silent() -> None:
-    """A scheduler waits longer for the first."""
+def test_loading_is_reported_after_a_crash_but_not_after_leader_loss() -> None:
+    """The scheduler waits longer for a member that is loading its data."""
     world = World()
     world.serve()
     world.health = health(leader="")
@@ -270,8 +265,7 @@ def test_an_etcd_that_reads_its_data_again_is_told_from_one_that_is_silent() -> 
     assert json.loads(list(world.at_agent.values())[-1].data)["loading"] == "yes"
 
 
-def test_crashes_are_forgotten_after_serving_well() -> None:
-    """A crash a minute is bad luck, not a hopeless member."""
+def test_the_crash_count_is_reset_after_a_minute_of_serving() -> None:
     world = World()
     world.serve()
     for _ in range(3 * RESTARTS_MAX):
@@ -285,8 +279,7 @@ def test_crashes_are_forgotten_after_serving_well() -> None:
     assert world.model.phase == "running"
 
 
-def test_a_late_answer_of_an_earlier_etcd_says_nothing_about_this_one() -> None:
-    """It is told apart by its run."""
+def test_a_late_probe_result_of_an_earlier_etcd_process_is_ignored() -> None:
     world = World()
     world.serve()
     world.health = health(leader="")
@@ -299,7 +292,7 @@ def test_a_late_answer_of_an_earlier_etcd_says_nothing_about_this_one() -> None:
 
 
 def test_a_start_that_fails_counts_as_a_crash() -> None:
-    """A binary that went away is tried again, and given up in the end."""
+    """If the binary is missing, the start is retried up to the restart limit."""
     world = World()
     world.boot()
     world.feed(launched())
@@ -313,8 +306,8 @@ def test_a_start_that_fails_counts_as_a_crash() -> None:
     assert world.model.etcd.run == RESTARTS_MAX + 1
 
 
-def test_a_member_without_leader_is_called_unhealthy_after_a_while() -> None:
-    """An election is no news; five seconds without a leader are, and so is the way back."""
+def test_a_member_without_a_leader_is_reported_unhealthy_after_a_delay() -> None:
+    """A short election is not reported.  Five seconds without a leader are, as is the recovery."""
     world = World()
     world.serve()
     world.health = health(leader="")
@@ -335,8 +328,8 @@ def test_a_member_without_leader_is_called_unhealthy_after_a_while() -> None:
     assert world.told[-2:] == [("TASK_RUNNING", False), ("TASK_RUNNING", True)]
 
 
-def test_an_etcd_that_is_started_again_is_said_to_load_until_it_answers() -> None:
-    """Also if it knows no leader then."""
+def test_a_restarted_etcd_is_reported_as_loading_until_it_responds() -> None:
+    """A response without a leader counts too."""
     world = World()
     world.serve()
     world.health = health(leader="")
@@ -351,11 +344,11 @@ def test_an_etcd_that_is_started_again_is_said_to_load_until_it_answers() -> Non
     assert LOADING not in json.loads(list(world.at_agent.values())[-1].data)
 
 
-# The end
+# Termination
 
 
-def test_kill_ends_etcd_gently_then_by_force() -> None:
-    """SIGTERM, SIGKILL after the grace period, and TASK_KILLED once it is reaped."""
+def test_a_kill_sends_sigterm_and_after_the_grace_period_sigkill() -> None:
+    """TASK_KILLED is reported only after etcd has been reaped."""
     world = World()
     world.serve()
     world.feed(KILL)
@@ -373,16 +366,17 @@ def test_kill_ends_etcd_gently_then_by_force() -> None:
 
 
 @pytest.mark.parametrize(("asked", "given"), [(None, 3.0), (1.0, 1.0), (600.0, 8.0), (0.0, 0.0)])
-def test_the_grace_of_a_kill(asked: float | None, given: float) -> None:
-    """The call's own, else the description's; never more than the agent grants an executor."""
+def test_the_grace_period_comes_from_the_kill_or_the_spec_and_is_capped(
+    asked: float | None, given: float
+) -> None:
+    """It never exceeds the time that the agent grants an executor."""
     world = World()
     world.serve()
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=asked))
     assert world.model.kill_at == pytest.approx(world.now + given)
 
 
-def test_a_second_kill_may_hasten_and_never_delays() -> None:
-    """The shorter time holds."""
+def test_a_second_kill_can_shorten_but_not_extend_the_grace_period() -> None:
     world = World()
     world.serve()
     world.feed(KILL)
@@ -394,9 +388,11 @@ def test_a_second_kill_may_hasten_and_never_delays() -> None:
 
 
 @pytest.mark.parametrize("grace", [None, 0.0, 2.9])
-def test_a_drained_agent_ends_no_member(grace: float | None) -> None:
-    """DRAIN_AGENT sends KILL without a kill policy, or with a shorter one than the task's.  The
-    member serves on, the scheduler is told once, and its own KILL ends the task."""
+def test_draining_an_agent_does_not_stop_its_member(grace: float | None) -> None:
+    """DRAIN_AGENT sends KILL without a kill policy, or with a shorter one than the task's.
+
+    The executor reports the drain once, and serves until the scheduler sends its own KILL.
+    """
     world = World(evolve(SETTINGS, serve_when_drained=True))
     world.serve()
     world.feed(ev.KillAsked(task_id=TASK, grace_seconds=grace))
@@ -412,8 +408,7 @@ def test_a_drained_agent_ends_no_member(grace: float | None) -> None:
     assert world.model.phase == "stopping"
 
 
-def test_a_kill_of_another_task_is_nothing() -> None:
-    """Only our own task is ours to kill."""
+def test_a_kill_of_another_task_is_ignored() -> None:
     world = World()
     world.serve()
     world.feed(ev.KillAsked(task_id="another", grace_seconds=None))
@@ -421,7 +416,7 @@ def test_a_kill_of_another_task_is_nothing() -> None:
 
 
 def test_a_kill_while_etcd_is_being_started_waits_for_the_process() -> None:
-    """Nothing is said of the end while there may be an etcd."""
+    """No final status is reported while an etcd process may exist."""
     world = World()
     world.boot()
     world.feed(launched())
@@ -446,8 +441,7 @@ def test_a_kill_during_the_pause_after_a_crash_needs_no_signal() -> None:
     assert last(world) == ("TASK_KILLED", "killed")
 
 
-def test_shutdown_before_any_task_just_ends() -> None:
-    """There is nothing to say."""
+def test_shutdown_before_any_task_exits_without_an_update() -> None:
     world = World()
     world.boot()
     world.feed(ev.ShutdownAsked(by="SIGTERM"))
@@ -456,8 +450,8 @@ def test_shutdown_before_any_task_just_ends() -> None:
     assert world.at_agent == {}
 
 
-def test_the_last_word_waits_for_its_acknowledgement_but_not_for_ever() -> None:
-    """5 s, then it leaves all the same: its agent tells the master how it ended."""
+def test_the_executor_waits_five_seconds_for_the_final_acknowledgement() -> None:
+    """It then exits anyway, and its agent informs the master."""
     world = World()
     world.serve()
     world.feed(KILL)
@@ -473,9 +467,11 @@ def test_the_last_word_waits_for_its_acknowledgement_but_not_for_ever() -> None:
 # The agent
 
 
-def test_an_agent_that_comes_back_is_told_what_it_missed() -> None:
-    """With checkpoint etcd serves on.  What the agent has taken before is named when subscribing;
-    the rest is sent, since only what is sent is looked at."""
+def test_a_reconnected_agent_receives_the_updates_that_it_missed() -> None:
+    """SUBSCRIBE lists only updates that the agent has accepted before.
+
+    The rest are sent with UPDATE, because the agent validates only that call.
+    """
     world = World()
     world.serve()
     world.etcd_exits(1)
@@ -491,8 +487,8 @@ def test_an_agent_that_comes_back_is_told_what_it_missed() -> None:
     assert world.model.updates == ()
 
 
-def test_an_update_that_the_agent_refuses_is_given_up() -> None:
-    """It is neither sent nor named again, and those after it are sent."""
+def test_an_update_that_the_agent_refuses_is_dropped() -> None:
+    """It is neither resent nor listed in SUBSCRIBE.  Later updates are still sent."""
     world = World()
     world.boot()
     world.feed(launched())
@@ -505,8 +501,7 @@ def test_an_update_that_the_agent_refuses_is_given_up() -> None:
     assert world.told == [("TASK_RUNNING", True)]
 
 
-def test_an_agent_is_asked_again_within_half_the_time_that_it_waits() -> None:
-    """However long it was away; each executor and attempt at a time of its own."""
+def test_resubscribe_pauses_are_jittered_within_half_the_maximum_backoff() -> None:
     pauses = {
         name: [
             pause_before_subscribing(evolve(SETTINGS, identity=name), failures)
@@ -522,8 +517,8 @@ def test_an_agent_is_asked_again_within_half_the_time_that_it_waits() -> None:
     assert len({tuple(one) for one in pauses.values()}) == len(pauses)
 
 
-def test_a_task_of_which_nothing_was_acknowledged_is_named_when_subscribing() -> None:
-    """Or the agent would take it for never delivered."""
+def test_an_unacknowledged_task_is_listed_when_subscribing() -> None:
+    """Otherwise the agent would assume that the task was never delivered."""
     world = World()
     world.boot()
     world.feed(launched())
@@ -534,8 +529,8 @@ def test_a_task_of_which_nothing_was_acknowledged_is_named_when_subscribing() ->
     ]
 
 
-def test_an_update_whose_answer_was_lost_is_sent_again_as_the_same() -> None:
-    """The agent tells by the uuid that it has it."""
+def test_an_update_whose_response_was_lost_is_resent_with_the_same_uuid() -> None:
+    """The agent recognizes the duplicate by its UUID."""
     world = World()
     world.serve()
     world.etcd_exits(1)
@@ -549,7 +544,7 @@ def test_an_update_whose_answer_was_lost_is_sent_again_as_the_same() -> None:
 
 
 def test_a_later_update_never_overtakes_an_earlier_one() -> None:
-    """One that failed is tried again first."""
+    """A failed update is retried first."""
     world = World()
     world.boot()
     world.feed(launched())
@@ -566,7 +561,7 @@ def test_a_later_update_never_overtakes_an_earlier_one() -> None:
 
 
 def test_a_member_that_serves_outlives_its_agent() -> None:
-    """However long that is away: if all agents were, the whole cluster would end."""
+    """Otherwise a long outage of all agents would stop the whole cluster."""
     world = World()
     world.serve()
     world.disconnect()
@@ -581,8 +576,10 @@ def test_a_member_that_serves_outlives_its_agent() -> None:
 
 
 def test_an_agent_that_has_forgotten_the_executor_ends_etcd() -> None:
-    """After the recovery timeout without serving, so that a new task can take the data over.
-    Attempts to subscribe grow no further apart than the agent allows."""
+    """etcd stops after the recovery timeout without serving, so a new task can take its data.
+
+    The pause between attempts to subscribe never exceeds the agent's maximum.
+    """
     world = World()
     world.serve()
     world.disconnect()
@@ -619,7 +616,7 @@ def test_an_agent_that_refuses_after_the_recovery_timeout_is_quoted_in_the_log()
 
 
 def test_without_checkpoint_the_agent_is_not_waited_for() -> None:
-    """Mesos has given the task up already; another may be started elsewhere."""
+    """Mesos already considers the task lost, so a replacement may start elsewhere."""
     world = World(evolve(SETTINGS, checkpoint=False))
     world.serve()
     world.disconnect()
@@ -628,8 +625,7 @@ def test_without_checkpoint_the_agent_is_not_waited_for() -> None:
     assert world.exit is not None
 
 
-def test_an_agent_that_is_never_there_is_given_up_with_status_1() -> None:
-    """There is nothing to report, and nobody to report it to."""
+def test_the_executor_exits_with_1_if_it_never_reaches_its_agent() -> None:
     world = World(evolve(SETTINGS, checkpoint=False))
     world.feed(ev.TimerFired())
     while world.exit is None:
@@ -640,8 +636,8 @@ def test_an_agent_that_is_never_there_is_given_up_with_status_1() -> None:
     assert world.now - 1000.0 <= 61.0
 
 
-def test_the_command_line_says_everything() -> None:
-    """Operator options come last, and win."""
+def test_the_etcd_command_line_has_the_spec_and_then_operator_options() -> None:
+    """The operator's options come last, so they take precedence."""
     world = World()
     world.boot()
     world.feed(launched(evolve(SPEC, options=("--heartbeat-interval=50",))))

@@ -1,7 +1,7 @@
-"""A legal world around the executor's core: an agent, one etcd, peers; it only does what they can.
+"""A simulated agent, etcd and sandbox around the executor's controller.
 
-It carries the core's commands out when a test says so, in whatever order, and after every step it
-checks what must always hold.  It knows the core by `step` alone.
+They do only what the real ones can do.  The test decides when and in which order commands complete,
+and the world checks the invariants after every step.  It drives the controller only through `step`.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ def health(*, leader: str = MEMBER_ID, learner: bool = False) -> MemberHealth:
 
 
 class World:
-    """The outside.  `pending` are the commands that have not ended yet."""
+    """The executor's simulated environment.  `pending` holds the commands in progress."""
 
     def __init__(self, settings: Settings = SETTINGS, record: ExecutorRecord | None = None) -> None:
         self.now = 1000.0
@@ -130,12 +130,12 @@ class World:
         self.health = health()
         self.served_in_run: int | None = None
         self.at_agent: dict[str, Update] = {}
-        """What the agent has stored, by uuid, in the order it came."""
+        """The updates that the agent has stored, by UUID, in order of arrival."""
         self.refused_end = False
-        """Whether the agent would not take the last word."""
+        """Whether the agent refused the final status update."""
         self.sandbox = Sandbox()
         self.reports: list[Report] = []
-        """What the executor said of its orders, oldest first."""
+        """The executor's reports on reseed orders, oldest first."""
         self.backup_reports: list[BackupReport] = []
         self.log_reports: list[LogReport] = []
         self.copy_reports: list[CopyReport] = []
@@ -146,6 +146,7 @@ class World:
     # Steps
 
     def feed(self, event: Event) -> Step[Model, ExecutorRecord]:
+        """Run one step of the controller, queue its commands, and check the invariants."""
         before = self.model
         step = CONTROLLER.step(before, event, self.now)
         self.model, self.wake_at = step.model, step.wake_at
@@ -157,29 +158,32 @@ class World:
                 self.exit = command
             else:
                 self.pending.append(command)
-        self._check(before)
+        self._check_invariants(before)
         return step
 
     def feed_unsaved(self, event: Event, failures: int = 1) -> None:
-        """A step, and what follows from it at once, while so many saves fail: each drops the
-        commands of its step."""
-        waiting = [event]
+        """Feed `event` and the resulting failure events, while the first `failures` saves fail.
+
+        Each failed save drops the commands of its step.
+        """
+        events = [event]
         for _ in range(20):
-            before = list(self.pending)
-            if self.feed(waiting.pop(0)).save is not None and failures:
+            pending_before = list(self.pending)
+            if self.feed(events.pop(0)).save is not None and failures:
                 failures -= 1
                 self.saved.pop()
-                dropped = [command for command in self.pending if command not in before]
-                self.pending = before
-                waiting.append(ev.SaveFailed(reason="disk full", conflict=False))
-                why = "the record was not saved"
-                waiting += [ev.CommandFailed(command=c, reason=why) for c in dropped]
-            if not waiting:
+                dropped = [command for command in self.pending if command not in pending_before]
+                self.pending = pending_before
+                events.append(ev.SaveFailed(reason="disk full", conflict=False))
+                reason = "the record was not saved"
+                events += [ev.CommandFailed(command=c, reason=reason) for c in dropped]
+            if not events:
                 return
         raise AssertionError("it saves again and again, and hears nothing else")
 
     def _check_command(self, command: Command) -> None:
-        last: tuple[Update, ...] = ()
+        """Assert that the controller may issue `command` now."""
+        sent_updates: tuple[Update, ...] = ()
         match command:
             case StartEtcd():
                 assert self.etcd_run is None, "two etcds at once"
@@ -200,21 +204,22 @@ class World:
                 assert self.etcd_run is not None or command.kept, "a backup of nothing"
             case SendUpdate(update=update):
                 assert not self.of(SendUpdate), "two updates under way"
-                last = (update,)
+                sent_updates = (update,)
             case Subscribe(updates=updates):
-                taken = {update.uuid for update in updates} <= self.at_agent.keys()
-                assert taken, "an agent that does not like such an update ends by it"
+                already_stored = {update.uuid for update in updates} <= self.at_agent.keys()
+                assert already_stored, "an agent that does not like such an update ends by it"
                 assert not self.subscribed
                 assert not self.of(Subscribe), "two subscriptions under way"
-                last = updates
+                sent_updates = updates
             case SignalEtcd(signal=number):
                 assert number in (signal.SIGTERM, signal.SIGKILL)
-        if any(update.last for update in last):
+        if any(update.last for update in sent_updates):
             assert self.etcd_run is None, "the end was told before etcd was reaped"
             assert not self.of(StartEtcd), "the end was told while a start was under way"
             assert not self.works, "the end was told while data was worked on"
 
     def _check_start(self) -> None:
+        """Assert that the saved record allows etcd to start on the data that is in place."""
         record = self.saved[-1]
         assert record.held is None, "a held member was started"
         assert self.sandbox.place == (
@@ -223,9 +228,10 @@ class World:
 
     @property
     def works(self) -> list[Command]:
+        """The pending commands that need exclusive access to the member's data."""
         return [command for command in self.pending if isinstance(command, Work)]
 
-    def _check(self, before: Model) -> None:
+    def _check_invariants(self, before: Model) -> None:
         assert self.sandbox.own_data_exists
         assert self.model.record.generation >= before.record.generation
         assert self.wake_at is None or self.wake_at > self.now, "a wake-up in the past"
@@ -235,24 +241,25 @@ class World:
         running = [u for u in self.model.updates if u.state == "TASK_RUNNING"]
         assert not running or self.served_in_run is not None, "RUNNING before it ever served"
 
-    # What the world may do
+    # Actions of the environment
 
     def of(self, kind: type[C]) -> list[C]:
+        """Return the pending commands of type `kind`."""
         return [command for command in self.pending if isinstance(command, kind)]
 
     def end(self, command: Command) -> None:
-        """Carry out a pending command, as the real thing would now."""
+        """Carry out a pending command as the real adapter would, and feed its result."""
         self.pending.remove(command)
-        answer: Callable[[Command], None] = {
+        handler: Callable[[Command], None] = {
             Subscribe: self._subscribe,
-            SendUpdate: self._send,
+            SendUpdate: self._send_update,
             Prepare: lambda _: self._post(ev.EtcdPrepared(version="3.5.30")),
             StartEtcd: self._start,
             SignalEtcd: self._signal,
             ProbeMember: self._probe,
             SearchLog: lambda _: self._post(ev.LogSearched(obstacle="entry 4")),
             ReadCopy: lambda _: self._post(ev.CopyRead(cluster_id=CLUSTER_ID, revision=7)),
-            SendMessage: self._report,
+            SendMessage: self._deliver_message,
             CancelWork: self._cancel,
             SendBackup: self._back_up,
             StopBackup: self._stop_backup,
@@ -260,11 +267,11 @@ class World:
             ReadExpiry: lambda _: self._post(EXPIRY_READ),
             MakeKey: self._make_key,
             InstallCertificate: lambda command: self._post(CommandDone(command=command)),
-        }.get(type(command), self._work)
-        answer(command)
+        }.get(type(command), self._run_in_sandbox)
+        handler(command)
 
     def fail(self, command: Command, reason: str = "no", *, rejected: bool = False) -> None:
-        """A pending command certainly fails."""
+        """Fail a pending command without carrying it out."""
         self.pending.remove(command)
         if isinstance(command, Subscribe):
             self._post(ev.Disconnected(reason=reason, rejected=rejected))
@@ -272,13 +279,13 @@ class World:
             self._post(ev.CommandFailed(command=command, reason=reason))
 
     def refuse(self, command: SendUpdate) -> None:
-        """The agent finds fault with an update."""
+        """Make the agent reject an update as invalid."""
         self.pending.remove(command)
         self.refused_end = self.refused_end or command.update.last
         self._post(ev.UpdateRefused(uuid=command.update.uuid, reason="the agent answered 400"))
 
     def lose_answer(self, command: SendUpdate, *, arrived: bool) -> None:
-        """The answer to an update is lost, whether or not it reached the agent."""
+        """Lose the response to an update.  The agent stores the update if it `arrived`."""
         self.pending.remove(command)
         if arrived:
             self._store(command.update)
@@ -295,7 +302,7 @@ class World:
         for update in command.updates:
             self._store(update)
 
-    def _send(self, command: Command) -> None:
+    def _send_update(self, command: Command) -> None:
         assert isinstance(command, SendUpdate)
         if not self.subscribed:
             self._post(ev.CommandFailed(command=command, reason="not subscribed"))
@@ -304,14 +311,14 @@ class World:
         self._store(command.update)
 
     def _store(self, update: Update) -> None:
-        """The agent stores an update once; its acknowledgement is `acknowledge`'s."""
+        """Store an update at the agent, once per UUID, without acknowledging it."""
         stored = [u.uuid for u in self.at_agent.values()]
         assert len(stored) == len(set(stored))
         plain = evolve(update, accepted_at=None, retry_at=0.0)
         assert self.at_agent.setdefault(update.uuid, plain) == plain, "one uuid, two meanings"
 
     def acknowledge(self) -> None:
-        """The agent acknowledges all it has and the executor still keeps."""
+        """Acknowledge every update that the agent has stored and the executor still keeps."""
         for update in list(self.model.updates):
             if update.uuid in self.at_agent and self.subscribed:
                 self._post(ev.UpdateAcknowledged(task_id=update.task_id, uuid=update.uuid))
@@ -344,7 +351,7 @@ class World:
         self.keys_made += 1
         self._post(ev.KeyMade(public_key=f"key {self.keys_made}", key_file="key"))
 
-    def _report(self, command: Command) -> None:
+    def _deliver_message(self, command: Command) -> None:
         assert isinstance(command, SendMessage)
         report = decode(command.data)
         if self.subscribed and isinstance(report, CertificateRequest):
@@ -394,7 +401,7 @@ class World:
                 self.fail(sending, "it was stopped")
         self._post(CommandDone(command=command))
 
-    def _work(self, command: Command) -> None:
+    def _run_in_sandbox(self, command: Command) -> None:
         if isinstance(command, SaveSnapshot) and self.etcd_run is None:
             self._post(CommandFailed(command=command, reason="the connection was cut"))
         else:
@@ -427,7 +434,7 @@ class World:
         self._post(ev.Disconnected(reason="the agent closed the connection"))
 
     def pass_time(self, seconds: float) -> None:
-        """Time passes; the timer fires where it was asked for."""
+        """Advance the clock, and fire the timer at each wake-up time that the controller sets."""
         until = self.now + seconds
         while self.exit is None and self.wake_at is not None and self.wake_at <= until:
             self.now = self.wake_at
@@ -441,11 +448,11 @@ class World:
 
     @property
     def report(self) -> Report:
-        """The last that reached the agent."""
+        """The last reseed report that reached the agent."""
         return self.reports[-1]
 
     def settle(self, rounds: int = 100) -> None:
-        """Carry out everything pending, and acknowledge, until nothing more is asked."""
+        """Carry out commands and acknowledge updates until nothing is pending."""
         for _ in range(rounds):
             self.acknowledge()
             if not self.pending or self.exit is not None:
@@ -454,17 +461,17 @@ class World:
         raise AssertionError(f"it never comes to rest: {self.pending}")
 
     def boot(self) -> None:
-        """From nothing to a subscribed executor that waits for its task."""
+        """Start the executor, and let it subscribe."""
         self.feed(ev.TimerFired())
         self.settle()
 
     def serve(self) -> None:
-        """From nothing to a member that serves."""
+        """Start the executor, launch its task, and let etcd start."""
         self.boot()
         self.feed(launched())
         self.settle()
 
     @property
     def told(self) -> list[tuple[str, bool | None]]:
-        """What the agent knows, oldest first."""
+        """The state and health in each update that the agent has stored, oldest first."""
         return [(update.state, update.healthy) for update in self.at_agent.values()]

@@ -32,7 +32,10 @@ def readme_commands(**addresses):
 
 
 def follow_the_readme(folder, mesos, inside, programs):
-    """`inside` is the prefix of commands that can see the installed `programs`."""
+    """Start a cluster with the README's commands, verify it, and restore it at a second site.
+
+    `inside` is the prefix of commands that can see the installed `programs`.
+    """
     url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/{uuid.uuid4().hex}/mesos"))
     init, check, start, proxy = readme_commands(master=url, backup_url=f"file://{folder}/backups")
     assert (init[1], check[1], start[0]) == ("init", "check", "etcd-mesos-scheduler")
@@ -60,6 +63,7 @@ def follow_the_readme(folder, mesos, inside, programs):
         return json.loads(run(*ctl, *command, "-output=json"))
 
     def elections():
+        """Return a counter that rises whenever a scheduler joins or leaves the election."""
         znode = url.path.replace("/mesos", "/etcd-mesos-mycluster/etcd-mycluster/election")
         return session.ask(lambda client: client.exists_async(znode)).cversion
 

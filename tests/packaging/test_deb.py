@@ -1,4 +1,4 @@
-"""The package for Debian: what it installs works together."""
+"""The Debian package's programs, units, settings and maintainer scripts work together."""
 
 import os
 import re
@@ -25,27 +25,27 @@ def package(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def installed(package, tmp_path_factory):
-    """The files of the package, as they would lie below /, and its scripts in DEBIAN."""
+    """Extract the package, and return the root of its files.  Its scripts are in DEBIAN."""
     root = tmp_path_factory.mktemp("root")
     subprocess.run(["dpkg-deb", "--raw-extract", package, root], check=True, timeout=60)
     return root
 
 
-def test_it_has_the_version_of_its_programs(package, installed):
+def test_the_package_has_the_version_of_its_programs(package, installed):
     version = subprocess.check_output(["dpkg-deb", "-f", package, "Version"], text=True)
     shown = subprocess.check_output([installed / "usr/bin/etcd-mesos-ctl", "-version"], text=True)
     assert shown == f"etcd-mesos-ctl {version}"
 
 
-def test_what_restores_snapshots_comes_with_it(package):
-    """Debian has it apart from etcd; a cluster without it cannot be reseeded."""
+def test_the_package_recommends_etcd_client(package):
+    """Debian ships the restore tool in that package, and a reseed needs it."""
     told = subprocess.run(
         ["dpkg-deb", "-f", package, "Recommends"], capture_output=True, text=True, timeout=30
     )
     assert "etcd-client" in told.stdout
 
 
-def test_units_start_what_is_installed(installed):
+def test_the_systemd_units_start_installed_programs(installed):
     units = list((installed / "lib/systemd/system").glob("*.service"))
     assert len(units) == 3
     for unit in units:
@@ -59,7 +59,7 @@ def test_units_start_what_is_installed(installed):
 
 @pytest.mark.parametrize(("daemon", "other"), [("scheduler", "proxy"), ("proxy", "scheduler")])
 def test_every_setting_is_a_flag_of_its_daemon(installed, daemon, other):
-    """Also those that are only suggested.  A section without a heading applies to both daemons."""
+    """Commented-out settings count too.  A section without a heading applies to both daemons."""
     program = installed / f"usr/bin/etcd-mesos-{daemon}"
     usage = subprocess.run([program, "-help"], capture_output=True, text=True, timeout=30).stdout
     sections = (installed / "usr/share/etcd-mesos/default").read_text().split("\n\n")

@@ -1,7 +1,7 @@
-"""What people install: `pip install` of the wheel or the sdist is all there is to do.
+"""`pip install` of the wheel or the sdist gives a complete installation.
 
-Builds them as `make dist` does.  The environments they are installed in are seen by the scheduler
-alone: agents have only what they fetch from it, as on other hosts.
+The tests build them as `make dist` does.  Only the scheduler sees the installation.  Agents have
+only what they fetch from it, as they would on other hosts.
 """
 
 import importlib
@@ -62,13 +62,13 @@ def test_commands_and_charts_are_inside_the_package(wheel: zipfile.ZipFile) -> N
     assert {f"{uplot}.min.js", f"{uplot}.min.css", f"{uplot}.LICENSE.md"} <= names
 
 
-def test_nothing_else_lands_in_site_packages(wheel: zipfile.ZipFile) -> None:
-    """Not even pymesos, which somebody else may have there."""
+def test_the_wheel_installs_only_the_etcdmesos_package(wheel: zipfile.ZipFile) -> None:
+    """It must not overwrite a pymesos that another application has installed."""
     tops = {re.sub(r"-.*", "", name.split("/")[0]) for name in wheel.namelist()}
     assert tops == {"etcdmesos", "etcd_mesos"}
 
 
-def test_every_module_of_ours_is_in_the_wheel(wheel: zipfile.ZipFile) -> None:
+def test_every_source_module_is_in_the_wheel(wheel: zipfile.ZipFile) -> None:
     """A folder without __init__.py would be missing only in what is installed."""
     modules = {
         os.path.relpath(os.path.join(folder, file), ROOT)
@@ -84,16 +84,16 @@ def test_the_executor_is_the_one_that_make_builds(wheel: zipfile.ZipFile) -> Non
     assert wheel.read(name) == (ROOT / "bin" / "etcd-mesos-executor").read_bytes()
 
 
-def test_nothing_is_asked_for_that_does_not_compile(wheel: zipfile.ZipFile) -> None:
-    """Whoever publishes an http-parser 1.0 would be installed by everybody, too."""
+def test_the_wheel_requires_neither_http_parser_nor_pymesos(wheel: zipfile.ZipFile) -> None:
+    """http-parser does not compile, and every user would get a third party's http-parser 1.0."""
     metadata = next(name for name in wheel.namelist() if name.endswith(".dist-info/METADATA"))
     asked = re.findall(r"^Requires-Dist: ([\w-]+)", wheel.read(metadata).decode(), re.MULTILINE)
     assert "etcd3" in asked
     assert {"http-parser", "pymesos"}.isdisjoint(asked)
 
 
-def test_state_machines_need_four_packages(dist: Path, tmp_path: Path) -> None:
-    """Installed by pip into an environment that has only those."""
+def test_the_state_machine_wheel_needs_only_four_packages(dist: Path, tmp_path: Path) -> None:
+    """It runs in an environment that has only those packages and their dependencies."""
     small = next(dist.glob("etcd_mesos_statemachine-*.whl"))
     pip = (sys.executable, "-m", "pip", "install", "-qq", "--no-deps", "--no-index")
     subprocess.run([*pip, "--target", tmp_path, small], check=True)
@@ -134,8 +134,8 @@ print(sorted(used - set(build_backend.NEEDED)))
     assert subprocess.check_output(command, cwd=ROOT / "packaging", text=True) == "[]\n"
 
 
-def test_what_debian_12_installs_for_the_build_is_found(tmp_path: Path) -> None:
-    """Its pip may leave a list of sources alone, and not all of them are installed."""
+def test_the_build_finds_the_files_of_an_egg_info_distribution(tmp_path: Path) -> None:
+    """Debian 12's pip may leave only SOURCES.txt, which also lists files that are not installed."""
     listed = tmp_path / "thing.egg-info"
     listed.mkdir()
     (listed / "PKG-INFO").write_text("Name: thing\n")
@@ -156,7 +156,7 @@ def test_what_debian_12_installs_for_the_build_is_found(tmp_path: Path) -> None:
 
 @contextmanager
 def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
-    """`folder` stays empty for all but the command lines that begin with what this hands out."""
+    """Mount a private tmpfs on `folder`, and yield the prefix for commands that should see it."""
     hold = 'mount -t tmpfs etcd-mesos-test "$0" && echo mounted && read -r _'
     holder = subprocess.Popen(
         ["unshare", "--mount", "sh", "-c", hold, folder],
@@ -187,7 +187,10 @@ def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
 def test_the_readme_starts_a_safe_cluster_on_agents_that_see_nothing_of_the_installation(
     dist: Path, tmp_path: Path, kind: str, protobuf: str
 ) -> None:
-    """With the dependencies as locked; with the oldest protobuf, too, as applications share it."""
+    """The locked dependencies are used.
+
+    Applications share protobuf, so the oldest is tried too.
+    """
     environment = tmp_path / "environment"
     environment.mkdir()
     locked = locked_versions()

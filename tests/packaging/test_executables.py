@@ -1,7 +1,6 @@
-"""bin/: each executable is one file that runs on any Linux, and leaves nothing behind where there
-is a Python that fits.
+"""Each executable in bin/ is one file that runs on any Linux.
 
-They are built by `make`; `make test` sees to it.
+It leaves no files behind if the host has a suitable Python.  `make test` builds the executables.
 """
 
 import os
@@ -31,7 +30,7 @@ NAMES = [
 ]
 BUILD = ROOT / "packaging" / "build_bin.py"
 
-# Imports every module of ours in an archive, as the archive's own start would.
+# Imports every etcdmesos module in an archive, as the archive's startup code would.
 IMPORT_ALL = """
 import importlib, re, sys, zipfile
 archive = sys.argv[1]
@@ -47,7 +46,7 @@ for name in names:
         importlib.import_module(name[:-3].removesuffix("/__init__").replace("/", "."))
 """
 
-# Starts an archive, and prints what of ours was compiled on the way to its help.
+# Runs an archive with --help, and prints the etcdmesos modules that had to be compiled.
 COMPILED_AT_THE_START = """
 import re, sys, zipimport
 archive = sys.argv[1]
@@ -93,13 +92,13 @@ BARE_PATH = f"/usr/bin:/bin:{sys.base_prefix}/bin"
 def run_bare(
     *command: str | Path, home: Path, path: str = BARE_PATH, **more: str
 ) -> subprocess.CompletedProcess[str]:
-    """Run on what a bare host has, with `more` in the environment."""
+    """Run `command` with only PATH, HOME and `more` in its environment."""
     environment = {"PATH": path, "HOME": str(home), **more}
     return subprocess.run(command, env=environment, cwd=home, capture_output=True, text=True)
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_it_runs_in_a_bare_environment_and_leaves_nothing_behind(name: str, tmp_path: Path) -> None:
+def test_each_executable_runs_on_a_bare_host_and_leaves_no_files(name: str, tmp_path: Path) -> None:
     answer = run_bare(executable(name), "--help", home=tmp_path)
     assert answer.returncode == 0, answer.stderr
     assert answer.stdout.startswith(f"usage: {name}")
@@ -107,28 +106,28 @@ def test_it_runs_in_a_bare_environment_and_leaves_nothing_behind(name: str, tmp_
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_it_says_its_version(name: str, tmp_path: Path) -> None:
+def test_each_executable_prints_its_version(name: str, tmp_path: Path) -> None:
     expected = SERIES if name == "etcd-mesos-executor" else __version__
     answer = run_bare(executable(name), "-version", home=tmp_path)
     assert (answer.returncode, answer.stdout) == (0, f"{name} {expected}\n")
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_bad_flag_is_bad_usage(name: str, tmp_path: Path) -> None:
+def test_an_unknown_flag_is_a_usage_error(name: str, tmp_path: Path) -> None:
     answer = run_bare(executable(name), "-no-such-flag=1", home=tmp_path)
     assert answer.returncode == 2
     assert "Traceback" not in answer.stderr
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_all_that_its_modules_import_is_in_it(name: str, tmp_path: Path) -> None:
+def test_each_executable_bundles_everything_that_it_imports(name: str, tmp_path: Path) -> None:
     """Without the site packages of this Python: only the archive and the standard library count."""
     answer = run_bare(sys.executable, "-IS", "-c", IMPORT_ALL, executable(name), home=tmp_path)
     assert answer.returncode == 0, answer.stderr
 
 
-def test_the_executor_is_small_and_has_nothing_compiled() -> None:
-    """But for its Python, which every agent fetches once."""
+def test_the_executor_is_small_and_has_no_native_modules() -> None:
+    """Its bundled Python is the exception.  Every agent fetches that once."""
     path = executable("etcd-mesos-executor")
     assert path.stat().st_size < 32_000_000
     with zipfile.ZipFile(path) as archive:
@@ -142,8 +141,8 @@ def test_the_executor_is_small_and_has_nothing_compiled() -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_its_start_compiles_no_module(name: str, tmp_path: Path) -> None:
-    """Of ours; a Python that is installed has the code of its own modules."""
+def test_startup_compiles_no_etcdmesos_module(name: str, tmp_path: Path) -> None:
+    """An installed Python already has bytecode for its own modules."""
     command = (sys.executable, "-IS", "-c", COMPILED_AT_THE_START, executable(name))
     answer = run_bare(*command, home=tmp_path)
     assert answer.returncode == 0, answer.stderr
@@ -162,7 +161,7 @@ def test_the_scheduler_inflates_no_large_module_during_a_start() -> None:
 
 
 def test_a_traceback_shows_the_source(tmp_path: Path) -> None:
-    """Also of modules whose code lies ready."""
+    """This holds for precompiled modules too."""
     path = executable("etcd-mesos-executor")
     answer = run_bare(sys.executable, "-IS", "-c", SHOWN_BY_TRACEBACK, path, home=tmp_path)
     assert re.search(
@@ -171,7 +170,7 @@ def test_a_traceback_shows_the_source(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_licences_and_data_travel_along(name: str) -> None:
+def test_licences_and_statecharts_are_bundled(name: str) -> None:
     with zipfile.ZipFile(executable(name)) as archive:
         names = archive.namelist()
     assert any(re.match(r"attrs-[^/]*\.dist-info/.*LICENSE", member) for member in names)
@@ -189,7 +188,7 @@ def test_the_scheduler_has_uplot_and_no_executable_has_the_screenshot() -> None:
 
 
 def test_the_same_executor_code_gives_the_same_bytes(tmp_path: Path) -> None:
-    """Members need a rollout if the hash differs.  Here, only the version and the scheduler do."""
+    """A new hash forces a rollout, so changes to the version or the scheduler must not alter it."""
     tree = tmp_path / "tree"
     for name in ("compat", "etcdmesos", "packaging"):
         shutil.copytree(ROOT / name, tree / name, ignore=shutil.ignore_patterns("__pycache__"))
@@ -217,7 +216,7 @@ def test_the_same_executor_code_gives_the_same_bytes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_make_run_installs_every_package_that_it_bundles(name: str) -> None:
+def test_make_run_installs_every_bundled_package(name: str) -> None:
     """`make run` installs only a part of the lock."""
     program = "from install_venv import *; print(*runtime_entries(LOCK.read_text()), sep='')"
     entries = subprocess.check_output([sys.executable, "-c", program], cwd=BUILD.parent, text=True)
@@ -234,7 +233,7 @@ def test_ctl_contains_the_runbooks(tmp_path: Path) -> None:
     assert "reseed -dry-run" in answer.stdout, answer.stderr
 
 
-def test_an_unknown_executable_is_bad_usage() -> None:
+def test_building_an_unknown_executable_is_a_usage_error() -> None:
     answer = subprocess.run([sys.executable, BUILD, "etcdctl"], capture_output=True, text=True)
     assert answer.returncode == 2
     assert "no executable 'etcdctl'" in answer.stderr
@@ -242,7 +241,7 @@ def test_an_unknown_executable_is_bad_usage() -> None:
 
 @pytest.fixture
 def host(tmp_path):
-    """The PATH of a host without a Python; its home is `tmp_path`."""
+    """Return the PATH of a host that has no Python."""
     tools = tmp_path / "tools"
     tools.mkdir()
     for name in ("sh", "uname", "mkdir", "rm", "tar"):
@@ -251,8 +250,8 @@ def host(tmp_path):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_without_a_python_on_the_host_it_has_its_own(name, host, tmp_path):
-    """Unpacked once for a user, and for a service into the folder that systemd gives it."""
+def test_a_host_without_python_uses_the_bundled_one(name, host, tmp_path):
+    """It is unpacked once, into the user's cache."""
     for _ in range(2):
         answer = run_bare(executable(name), "--help", home=tmp_path, path=host)
         assert answer.returncode == 0, answer.stderr
@@ -263,9 +262,9 @@ def test_without_a_python_on_the_host_it_has_its_own(name, host, tmp_path):
     assert any(name.startswith("python") for name in licences)
 
 
-def test_one_that_was_built_where_there_is_no_dpkg(host, tmp_path):
-    """Few licences are found there, so the zip of its standard library is near the end of what the
-    zip of its modules is added to."""
+def test_an_executable_built_without_dpkg_runs(host, tmp_path):
+    """Such a build finds few licences, so the zip of the standard library ends close to the point
+    where the zip of the modules is appended."""
     build = [sys.executable, BUILD, "etcd-mesos-executor", "--into", tmp_path]
     subprocess.run(build, env=dict(os.environ, PATH=host), check=True)
     answer = run_bare(tmp_path / "etcd-mesos-executor", "-version", home=tmp_path, path=host)
@@ -282,7 +281,7 @@ DAMAGE = {
 
 
 def files_below(folder: Path) -> dict[Path, int]:
-    """The checksum of each."""
+    """Return the checksum of each file under `folder`."""
     return {path: zlib.crc32(path.read_bytes()) for path in folder.rglob("*") if path.is_file()}
 
 
@@ -296,7 +295,7 @@ def files_below(folder: Path) -> dict[Path, int]:
     ],
 )
 def test_a_damaged_python_is_unpacked_again(damage, pattern, host, tmp_path):
-    """After a power cut, or after a job that deletes old files."""
+    """A power cut or a job that deletes old files can cause such damage."""
     command, cache = (executable("etcd-mesos-ctl"), "-version"), tmp_path / ".cache"
     version = run_bare(*command, home=tmp_path, path=host).stdout
     intact = files_below(cache)
@@ -332,8 +331,8 @@ def test_nss_modules_get_no_part_of_the_hosts_c_library(host, tmp_path):
     assert {f"{own.parent}/lib/{name}" for name in names} <= set(loaded)
 
 
-def test_on_a_full_disk_nothing_is_left_of_its_python(host, tmp_path):
-    """A supervisor tries again and again."""
+def test_a_failed_unpack_leaves_no_partial_python(host, tmp_path):
+    """A supervisor retries forever, so leftovers would pile up on a full disk."""
     (Path(host) / "tar").unlink()
     (Path(host) / "tar").write_text("#!/bin/sh\necho x >$3/lib; exit 2\n")
     (Path(host) / "tar").chmod(0o755)
@@ -342,8 +341,8 @@ def test_on_a_full_disk_nothing_is_left_of_its_python(host, tmp_path):
     assert list((tmp_path / ".cache" / "etcd-mesos").iterdir()) == []
 
 
-def test_the_folder_of_its_python_is_chosen_as_it_says(host, tmp_path):
-    """Also that of a service, for which systemd has chosen one."""
+def test_the_variable_that_the_error_suggests_sets_the_python_folder(host, tmp_path):
+    """It overrides the cache directory that systemd sets for a service."""
     program, given = executable("etcd-mesos-ctl"), {"CACHE_DIRECTORY": "/dev/null/etcd-mesos"}
     answer = run_bare(program, "-version", home=tmp_path, path=host, **given)
     (name,) = re.findall(r"(\w+)=FOLDER", answer.stderr)
@@ -352,7 +351,7 @@ def test_the_folder_of_its_python_is_chosen_as_it_says(host, tmp_path):
     assert answer.returncode == 0, answer.stderr
 
 
-def test_in_a_sandbox_it_has_its_own_and_leaves_nothing_outside(host, tmp_path):
+def test_in_a_sandbox_python_is_unpacked_only_into_the_sandbox(host, tmp_path):
     sandbox = tmp_path / "sandbox"
     sandbox.mkdir()
     program = executable("etcd-mesos-executor")
@@ -364,8 +363,8 @@ def test_in_a_sandbox_it_has_its_own_and_leaves_nothing_outside(host, tmp_path):
     assert {path.name for path in tmp_path.iterdir()} == {"sandbox", "tools"}
 
 
-def test_what_a_host_preloads_stays_with_its_c_library(tmp_path):
-    """A library that wants a newer one than ours would end every member, as some allocators do."""
+def test_ld_preload_is_not_passed_to_the_bundled_python(tmp_path):
+    """A preloaded allocator that needs a newer C library would crash every member."""
 
     def errors(**more):
         environment = {"PATH": "/usr/bin:/bin", "MESOS_SANDBOX": str(tmp_path), **more}
@@ -375,13 +374,13 @@ def test_what_a_host_preloads_stays_with_its_c_library(tmp_path):
         return done.stderr.count("cannot be preloaded")
 
     assert errors() == 0
-    # The shell's own loader complains, and nobody after it.
+    # Only the shell's loader complains.
     assert errors(LD_PRELOAD="none.so") == 1
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start it as another user")
-def test_a_work_dir_that_is_closed_to_its_user_is_named(tmp_path):
-    """As an agent leaves it whose service has UMask=0077."""
+def test_an_inaccessible_work_dir_is_reported_with_its_fix(tmp_path):
+    """An agent whose service has UMask=0077 creates such a directory."""
     sandbox = tmp_path / "work" / "sandbox"
     sandbox.mkdir(parents=True)
     os.chown(sandbox, 65534, 65534)
@@ -404,7 +403,7 @@ def test_a_work_dir_that_is_closed_to_its_user_is_named(tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can start it as another user")
-def test_a_machine_without_threads_to_spare_is_named():
+def test_reaching_the_thread_limit_is_reported_with_its_fix():
     """Limits count all processes of a user, or of an agent and its tasks."""
     nobody_elses = 54321
     names = ("AGENT_ENDPOINT", "FRAMEWORK_ID", "EXECUTOR_ID", "DIRECTORY", "SANDBOX")
@@ -429,15 +428,15 @@ def test_a_machine_without_threads_to_spare_is_named():
     )
 
 
-def test_its_own_python_is_whole(host, tmp_path):
-    """What a program starts with `sys.executable` works, and finds all that it may need."""
+def test_the_bundled_python_works_as_a_standalone_interpreter(host, tmp_path):
+    """Programs start subprocesses with `sys.executable`."""
     started = run_bare(executable("etcd-mesos-executor"), "-version", home=tmp_path, path=host)
     assert started.returncode == 0, started.stderr
     (own,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")
     asked = "import sys; sys.path.append(sys.prefix + '/library.zip'); import ssl, json, ctypes"
     answer = run_bare(own, "-ISc", asked, home=tmp_path, path=host)
     assert answer.returncode == 0, answer.stderr
-    # As Apache Mesos is started by it.
+    # Starting Apache Mesos relies on LD_LIBRARY_PATH in the same way.
     shutil.copy(own.parent / "lib" / "libm.so.6", tmp_path / "libother.so")
     loads, there = "import ctypes; ctypes.CDLL('libother.so')", {"LD_LIBRARY_PATH": str(tmp_path)}
     answer = run_bare(own, "-ISc", loads, home=tmp_path, path=host, **there)
@@ -448,7 +447,7 @@ def test_its_own_python_is_whole(host, tmp_path):
     assert {name for name in packages if f"{name}/__init__.pyc" not in modules} == set()
 
 
-def test_on_another_processor_it_says_so(host, tmp_path):
+def test_a_wrong_cpu_architecture_is_reported_in_one_line(host, tmp_path):
     (Path(host) / "uname").unlink()
     (Path(host) / "uname").write_text("#!/bin/sh\necho riscv64\n")
     (Path(host) / "uname").chmod(0o755)
@@ -458,7 +457,7 @@ def test_on_another_processor_it_says_so(host, tmp_path):
     assert answer.stderr.count("\n") == 1
 
 
-def test_where_nothing_may_be_executed_it_says_so(tmp_path):
+def test_a_noexec_mount_is_reported_in_one_line(tmp_path):
     """An agent's work directory may be mounted noexec."""
     (tmp_path / "sandbox").mkdir()
     script = """mount -t tmpfs -o noexec none sandbox && cp "$0" sandbox && cd sandbox &&
@@ -476,8 +475,8 @@ def test_where_nothing_may_be_executed_it_says_so(tmp_path):
     assert answer.stderr.count("\n") == 1
 
 
-def test_what_the_standard_library_imports_lazily_comes_along() -> None:
-    """pathlib of Python 3.15 does so, and no member could start without glob."""
+def test_the_build_detects_lazy_imports() -> None:
+    """Python 3.15's pathlib imports glob lazily, and no member can start without it."""
     program = r"import own_python as p; print(*p.named_in(b'lazy from glob import x\n', ''))"
     found = subprocess.run(
         [sys.executable, "-c", program], cwd=BUILD.parent, capture_output=True, text=True

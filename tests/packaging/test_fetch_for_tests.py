@@ -1,4 +1,4 @@
-"""packaging/fetch_for_tests.py: what can't be had is said in one line; nothing half done stays."""
+"""packaging/fetch_for_tests.py reports a failure in one line, and leaves no partial downloads."""
 
 import shutil
 import subprocess
@@ -12,13 +12,13 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture
 def tree(tmp_path: Path) -> Path:
-    """A tree with the script alone, whose .cache is its own."""
+    """Return a tree with a copy of packaging/ and its own .cache."""
     shutil.copytree(ROOT / "packaging", tmp_path / "tree" / "packaging")
     return tmp_path / "tree"
 
 
 def fetch(tree: Path, *, java: str | None) -> subprocess.CompletedProcess[str]:
-    """Run it where nothing is on PATH but perhaps a java that is this shell script."""
+    """Fetch ZooKeeper with nothing on the PATH except the shell script `java`, if it is set."""
     programs = tree / "programs"
     programs.mkdir(exist_ok=True)
     if java is not None:
@@ -32,8 +32,7 @@ def fetch(tree: Path, *, java: str | None) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_without_apt_it_says_what_to_install(tree: Path) -> None:
-    """One line with the packages that would do."""
+def test_without_apt_the_error_names_the_packages_to_install(tree: Path) -> None:
     done = fetch(tree, java=None)
     assert done.returncode == 1
     assert done.stdout == ""
@@ -44,8 +43,8 @@ def test_without_apt_it_says_what_to_install(tree: Path) -> None:
     assert not list((tree / ".cache").glob("*zookeeper*/"))
 
 
-def test_what_is_there_is_not_fetched_again(tree: Path) -> None:
-    """Neither apt nor java is asked."""
+def test_a_cached_zookeeper_is_not_fetched_again(tree: Path) -> None:
+    """Neither apt nor java is needed."""
     folder = tree / ".cache" / "zookeeper"
     (folder / "lib").mkdir(parents=True)
     (folder / "java").touch()
@@ -53,8 +52,8 @@ def test_what_is_there_is_not_fetched_again(tree: Path) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, f"{folder}\n", "")
 
 
-def test_a_java_that_runs_no_server_is_refused(tree: Path) -> None:
-    """The first line of its complaint is shown, and nothing is kept."""
+def test_the_fetch_fails_if_java_cannot_run_zookeeper(tree: Path) -> None:
+    """The first line of Java's error is shown, and no files are kept."""
     script = tree / "packaging" / "fetch_for_tests.py"
     jars = tree / "jars"
     jars.mkdir()

@@ -1,4 +1,4 @@
-"""packaging/fetch_mesos.py: where Apache Mesos can't run, one line says why, and make goes on."""
+"""If Apache Mesos cannot run, packaging/fetch_mesos.py says why in one line and exits with 0."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def fetch(tree: Path, *before: str) -> subprocess.CompletedProcess[str]:
-    """In a tree of its own, whose .cache is empty, with no program on PATH."""
+    """Run the script in a new tree with an empty .cache and no program on the PATH."""
     shutil.copytree(ROOT / "packaging", tree / "packaging")
     return subprocess.run(
         [*before, sys.executable, tree / "packaging" / "fetch_mesos.py"],
@@ -26,13 +26,14 @@ def fetch(tree: Path, *before: str) -> subprocess.CompletedProcess[str]:
 
 
 def says(answer: subprocess.CompletedProcess[str]) -> str:
+    """Assert that the script succeeded with a one-line notice, and return the reason in it."""
     assert (answer.returncode, answer.stdout) == (0, "")
     (line,) = answer.stderr.splitlines()
     return line.removeprefix("mesos: Apache Mesos does not run here: ")
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="pretends to be the older kind of it")
-def test_another_processor(tmp_path: Path) -> None:
+def test_an_unsupported_processor_is_reported_and_nothing_is_fetched(tmp_path: Path) -> None:
     setarch = shutil.which("setarch")
     assert setarch is not None
     answer = fetch(tmp_path, setarch, "i686")
@@ -41,7 +42,7 @@ def test_another_processor(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(ctypes.util.find_library("svn_delta-1") is not None, reason="it is installed")
-def test_a_library_is_missing_and_there_is_no_apt(tmp_path: Path) -> None:
+def test_a_missing_library_is_reported_if_there_is_no_apt(tmp_path: Path) -> None:
     line = says(fetch(tmp_path))
     assert line.startswith("libsvn_delta-1.so.1 is missing, ")
     assert "there is no apt-get" in line

@@ -71,7 +71,7 @@ def test_the_answer_does_not_depend_on_where_the_bytes_are_split(response: bytes
     assert one_by_one.is_message_complete()
 
 
-def test_nothing_is_said_before_it_is_known() -> None:
+def test_incomplete_headers_yield_no_status_headers_or_body() -> None:
     parser = fed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunk")
     assert not parser.is_headers_complete()
     assert parser.get_status_code() == 0
@@ -114,7 +114,7 @@ def test_a_body_without_length_ends_with_the_connection() -> None:
     assert parser.is_message_complete()
 
 
-def test_a_continue_comes_before_the_real_response() -> None:
+def test_a_100_continue_before_the_response_is_skipped() -> None:
     parser = fed(b"HTTP/1.1 100 Continue\r\n\r\n", STREAM)
     assert parser.get_status_code() == 200
     assert parser.recv_body() == EVENTS
@@ -127,14 +127,14 @@ def test_only_the_given_length_is_read() -> None:
     assert parser.recv_body() == EVENTS
 
 
-def test_what_follows_the_response_is_dropped() -> None:
+def test_bytes_after_the_response_are_dropped() -> None:
     """Refusing it would make pymesos end its thread instead of handling the response it has."""
     parser = fed(REDIRECT, STREAM)
     assert parser.get_status_code() == 307
     assert not parser.is_partial_body()
 
 
-def test_repeated_headers_are_one() -> None:
+def test_repeated_headers_are_joined() -> None:
     parser = fed(b"HTTP/1.1 200 OK\r\nX-A: 1\r\nx-a: 2\r\nContent-Length: 0\r\n\r\n")
     assert parser.get_headers() == {"X-A": "1, 2", "Content-Length": "0"}
 
@@ -150,11 +150,11 @@ def test_repeated_headers_are_one() -> None:
         b"HTTP/1.1 200 OK\r\n" + b"A: " + b"a" * 20_000,
     ],
 )
-def test_malformed_input_is_refused_by_number_never_by_exception(malformed: bytes) -> None:
+def test_malformed_input_sets_an_errno_and_raises_no_exception(malformed: bytes) -> None:
     parser = HttpParser()
     assert parser.execute(malformed, len(malformed)) != len(malformed)
     assert parser.get_errno() == ParseErrno.MALFORMED
-    # It stays refused: there is no finding the way back into a broken stream.
+    # The error is permanent, because a broken stream cannot be resynchronized.
     assert parser.execute(STREAM, len(STREAM)) != len(STREAM)
     assert not parser.is_message_complete()
 
@@ -174,7 +174,7 @@ def test_body_before_the_fault_is_not_lost() -> None:
     assert parser.recv_body() == b"ok"
 
 
-def test_it_is_not_taken_for_the_old_pure_parser() -> None:
+def test_the_parser_lacks_the_attributes_of_the_pure_python_parser() -> None:
     """pymesos tells the two apart by these names and would import a module that we lack."""
     assert not hasattr(HttpParser(), "errno")
     assert not hasattr(HttpParser(), "errstr")
@@ -185,7 +185,9 @@ def test_it_is_not_taken_for_the_old_pure_parser() -> None:
     chunk=st.integers(1, 300),
     pieces=st.lists(st.integers(1, 500), min_size=1),
 )
-def test_any_body_in_any_chunks_over_any_reads(body: bytes, chunk: int, pieces: list[int]) -> None:
+def test_any_body_survives_any_chunk_and_read_sizes(
+    body: bytes, chunk: int, pieces: list[int]
+) -> None:
     response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
     for start in range(0, len(body), chunk):
         part = body[start : start + chunk]
@@ -210,7 +212,7 @@ def split(data: bytes, sizes: list[int]) -> Iterator[bytes]:
 
 
 class Recorder:
-    """What pymesos' Connection asks of the process that owns it."""
+    """Records the callbacks that pymesos' Connection makes to its owning process."""
 
     def __init__(self) -> None:
         self.events: list[object] = []
@@ -249,7 +251,7 @@ def read_by_pymesos(response: bytes) -> Recorder:
     return recorder
 
 
-def test_pymesos_reads_an_event_stream_with_it() -> None:
+def test_pymesos_reads_an_event_stream_with_this_parser() -> None:
     events = [{"type": "SUBSCRIBED", "id": "é" * 3000}, {"type": "HEARTBEAT"}]
     body = b""
     for event in events:
@@ -261,10 +263,10 @@ def test_pymesos_reads_an_event_stream_with_it() -> None:
     assert recorder.stream_id == "130ae4e3"
 
 
-def test_pymesos_follows_a_redirect_with_it() -> None:
+def test_pymesos_follows_a_redirect_with_this_parser() -> None:
     assert read_by_pymesos(REDIRECT).new_master == "10.0.0.2:5050"
 
 
-def test_pymesos_reports_a_refusal_with_it() -> None:
+def test_pymesos_reports_an_http_error_with_this_parser() -> None:
     with pytest.raises(RuntimeError, match=r"Failed with HTTP 400.*Failed to validate"):
         read_by_pymesos(REFUSAL)

@@ -1,4 +1,4 @@
-"""The tree: what tools and builds rely on."""
+"""Properties of the source tree that tools and builds rely on."""
 
 import re
 import tomllib
@@ -7,18 +7,21 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 
 
-def test_the_links_stay_links() -> None:
-    """A copy in their place would be a second truth.  A mapping (package-dir) is an import hook in
-    an editable installation, which mypy and import-linter cannot see."""
+def test_cli_docs_and_statecharts_are_symlinked_into_the_package() -> None:
+    """Copies would diverge.
+
+    A package-dir mapping becomes an import hook in an editable installation, which mypy and
+    import-linter cannot see.
+    """
     for name in ("cli", "docs", "statecharts"):
         assert (ROOT / "etcdmesos" / name).readlink() == Path("..") / name
 
 
-def test_the_scripts_folder_hides_no_package() -> None:
+def test_the_packaging_folder_does_not_shadow_the_packaging_library() -> None:
     assert not (ROOT / "packaging" / "__init__.py").exists()
 
 
-def test_the_lock_is_hashed_and_names_no_place() -> None:
+def test_lock_files_have_hashes_and_no_urls() -> None:
     for lock in (ROOT / "requirements.lock", ROOT / "packaging" / "build.lock"):
         text = lock.read_text()
         assert "://" not in text
@@ -28,7 +31,7 @@ def test_the_lock_is_hashed_and_names_no_place() -> None:
         assert all("--hash=sha256:" in block for block in blocks)
 
 
-def test_the_lock_has_what_the_project_asks_for() -> None:
+def test_the_lock_file_has_every_declared_dependency() -> None:
     """`make lock` was run after the last change of a dependency."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     asked = [

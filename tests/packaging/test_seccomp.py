@@ -46,7 +46,7 @@ def test_a_member_serves_without_clone3(tmp_path):
     platform.libc_ver()[0] != "glibc" or platform.libc_ver()[1] < "2.34",
     reason="this C library does not use clone3",
 )
-def test_a_profile_that_also_forbids_filters_is_named(tmp_path):
+def test_a_profile_that_also_blocks_prctl_is_reported_with_its_fix(tmp_path):
     with executor(tmp_path, f"{CLONE3} {PRCTL}") as daemon:
         daemon.start()
         assert daemon.exit_status() == 1

@@ -51,7 +51,7 @@ def test_the_requirements_are_those_of_the_main_project() -> None:
 
 
 def run(*command: str | Path, cwd: Path) -> str:
-    """The command's output.  No variable can point git or Python back to this checkout."""
+    """Return the command's output.  No variable can point git or Python back to this checkout."""
     env = {
         name: value
         for name, value in os.environ.items()
@@ -64,7 +64,7 @@ def run(*command: str | Path, cwd: Path) -> str:
 
 
 def modules_in(tree: Path, folder: str) -> set[str]:
-    """The full names of the modules in `folder` and its subfolders."""
+    """Return the full names of the modules in `folder` and its subfolders."""
     paths = (path.relative_to(tree).with_suffix("") for path in (tree / folder).rglob("*.py"))
     return {".".join(path.parts).removesuffix(".__init__") for path in paths}
 
@@ -100,7 +100,9 @@ def constraints(tmp_path: Path) -> Path:
     return file
 
 
-def test_one_line_installs_it_from_git(repository: Path, constraints: Path, tmp_path: Path) -> None:
+def test_one_pip_command_installs_the_library_from_git(
+    repository: Path, constraints: Path, tmp_path: Path
+) -> None:
     run(sys.executable, "-m", "venv", "--without-pip", "venv", cwd=tmp_path)
     python = tmp_path / "venv" / "bin" / "python"
     (site,) = tmp_path.glob("venv/lib/*/site-packages")

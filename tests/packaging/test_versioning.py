@@ -55,7 +55,7 @@ def clone(tmp_path):
     return tree
 
 
-def test_the_version_rises_whatever_the_clocks_say(clone):
+def test_the_version_rises_regardless_of_commit_times(clone):
     versions = [Version("0.1.0"), version_of(clone)]
     git(clone, "switch", "--create", "side")
     git(clone, "commit", "--allow-empty", "--message=On a branch")
@@ -78,7 +78,7 @@ def test_an_archive_and_a_shallow_clone_name_their_commit(clone, tmp_path):
     assert version_of(tmp_path / "shallow") == expected
 
 
-def test_the_version_is_not_guessed(clone):
+def test_the_version_is_unknown_when_vendored_or_without_git(clone):
     unknown = Version(f"{SERIES}.0+unknown")
     assert version_of(copy_sources(clone / "vendored")) == unknown
     assert version_of(clone) != unknown

@@ -1,4 +1,4 @@
-"""What scheduler and executors tell each other arrives as it was meant, or is refused."""
+"""Messages between scheduler and executor survive encoding, and invalid ones are refused."""
 
 from __future__ import annotations
 
@@ -42,23 +42,23 @@ def test_every_message_is_read_as_it_was_written(message: Order | Report) -> Non
 
 
 @pytest.mark.parametrize("number", ["NaN", "Infinity", "-Infinity", "1" + 400 * "0"])
-def test_what_no_limit_can_be_made_of_is_refused(number: str) -> None:
+def test_a_non_finite_number_is_refused(number: str) -> None:
     """Python reads all of these as JSON."""
     with pytest.raises(BadMessage, match="seconds is not a finite number"):
         decode(f'{{"type": "backup", "seconds": {number}}}'.encode())
 
 
 @given(st.binary() | json_values.map(lambda value: json.dumps(value).encode()))
-def test_anything_else_is_refused_in_one_line(data: bytes) -> None:
-    """An executor of another framework version, or somebody's garbage."""
+def test_arbitrary_data_is_refused_with_a_one_line_error(data: bytes) -> None:
+    """Such data may come from an executor of another version, or may be garbage."""
     with pytest.raises(BadMessage) as refused:
         decode(data)
     assert "\n" not in str(refused.value)
 
 
 @given(messages, st.text(min_size=1), st.integers())
-def test_a_field_nobody_knows_is_refused(message: Order | Report, name: str, value: int) -> None:
-    """A newer version may mean something by it that must not be missed."""
+def test_an_unknown_field_is_refused(message: Order | Report, name: str, value: int) -> None:
+    """It may come from a newer version, and ignoring it could be unsafe."""
     body = {name: value, **json.loads(encode(message))}
     if name not in json.loads(encode(message)):
         with pytest.raises(BadMessage):
@@ -70,7 +70,7 @@ def test_each_order_has_a_name() -> None:
     assert len(set(MESSAGE_TYPES.values())) == len(MESSAGE_TYPES)
 
 
-def test_what_came_later_is_left_out_while_it_is_not_needed() -> None:
+def test_a_newer_optional_field_is_encoded_only_when_set() -> None:
     """Released executors refuse an order with a field that they do not know."""
     order = TakeSnapshot(task_id="t", epoch=1, generation=2)
     assert json.loads(encode(order)) == {

@@ -1,4 +1,4 @@
-"""Masters, agents and executors of a real Apache Mesos live, are broken, and end."""
+"""Starting, breaking and stopping the masters, agents and executors of a real Apache Mesos."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def processes_in(folder: Path) -> set[int]:
     return process_tree.container_pids(set(), (f"{folder}{os.sep}",))
 
 
-def test_a_task_outlives_its_agents_process_and_ends(tmp_path):
+def test_a_task_survives_an_agent_restart_and_can_then_be_killed(tmp_path):
     with mesos(tmp_path, agents=2) as real:
         until(lambda: len(agents_of(real)) == 2, "both agents registered")
         with Scheduler(real.master.address) as scheduler:
@@ -66,8 +66,8 @@ def tasks_at(agent: str) -> list[str]:
     return [task["state"] for executor in executors for task in executor["tasks"]]
 
 
-def test_tasks_that_are_plain_commands(tmp_path):
-    """The end is told with Mesos' words, also of one that ended while the agent was away."""
+def test_command_tasks_report_their_exit_with_mesos_messages(tmp_path):
+    """A task that exits while its agent is down is reported too."""
     with mesos(tmp_path, agents=1) as real:
         with Scheduler(real.master.address) as scheduler:
             offer = scheduler.offer()
@@ -110,8 +110,8 @@ def test_agents_return_to_a_restarted_master_at_once(tmp_path):
         until(lambda: {one["id"] for one in agents_of(real)} == before, "both are back")
 
 
-def test_a_master_that_has_started_takes_schedulers(tmp_path):
-    """One that recovers refuses them with 503, and says at `/health` that all is well."""
+def test_a_master_accepts_schedulers_as_soon_as_its_start_returns(tmp_path):
+    """A recovering master refuses them with 503, although `/health` already succeeds."""
     with mesos(tmp_path, agents=0, master={"registry": "replicated_log"}) as real:
         with Scheduler(real.master.address):
             pass
@@ -130,8 +130,8 @@ def test_a_paused_agent_is_lost_and_comes_back(tmp_path):
         until(lambda: agents_of(real), "it is back")
 
 
-def test_nothing_outlives_whoever_started_it(tmp_path):
-    """… even if that one is killed without a chance to clean up."""
+def test_all_mesos_processes_exit_when_their_parent_is_killed(tmp_path):
+    """SIGKILL gives the parent no chance to clean up."""
     script = f"""
         import pathlib, time
         from tests.support.real_mesos import mesos
@@ -158,7 +158,7 @@ def test_nothing_outlives_whoever_started_it(tmp_path):
             until(lambda: not processes_in(tmp_path), "all have ended")
 
 
-def test_an_address_that_is_taken_is_named(tmp_path):
+def test_the_error_for_a_busy_port_names_the_address(tmp_path):
     with mesos(tmp_path / "first", agents=0) as real:
         second = ApacheMesos(real.master.folder, tmp_path / "second", real.master.address)
         with pytest.raises(OSError, match=f"can't listen on {real.master.address}: Address alrea"):

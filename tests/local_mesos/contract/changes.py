@@ -1,4 +1,4 @@
-"""Calls that are right but for one thing."""
+"""Build variants of a valid API call that differ from it in one field."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from typing import Any
 LEFT_OUT = object()
 
 Change = tuple[str, Any]
-"""A dotted path, with numbers for places in lists, and what is there instead."""
+"""A dotted path, in which numbers are list indexes, and the new value for that path."""
 
 
 def changed(call: Any, change: Change) -> Any:
-    """The call with that change; "" is the call itself."""
+    """Return a copy of `call` with `change` applied.  An empty path replaces the whole call."""
     path, value = change
     if not path:
         return value
-    result = place = copy.deepcopy(call)
+    result = container = copy.deepcopy(call)
     *parents, last = [int(part) if part.isdigit() else part for part in path.split(".")]
     for part in parents:
-        place = place[part]
+        container = container[part]
     if value is LEFT_OUT:
-        del place[last]
+        del container[last]
     else:
-        place[last] = value
+        container[last] = value
     return result
 
 
 def named(change: Change) -> str:
-    """For people."""
+    """Return a short description of `change` for failure messages."""
     path, value = change
     return f"{path} left out" if value is LEFT_OUT else f"{path} = {value!r:.60}"

@@ -1,4 +1,4 @@
-"""The same conversation with a real Mesos and with an embedded one."""
+"""A fixture that runs the same scenario on a real and an embedded Mesos, and compares them."""
 
 from __future__ import annotations
 

@@ -29,26 +29,26 @@ AGAIN = 0.05
 
 
 class ScriptedExecutor:
-    """An `ExecutorProcess`; the class is the factory."""
+    """An `ExecutorProcess` that runs its tasks' scripts.  The class serves as its own factory."""
 
     def __init__(self, container: Container) -> None:
         self.container = container
         self.running = True
         self._clock = container.channels.network.clock
         self._mode = dict(container.environment).get("TINY_MODE", "")
-        self._port = ExecutorPort(container, self._take)
+        self._port = ExecutorPort(container, self._handle_event)
         self._unacknowledged: dict[str, Update] = {}
         self._tasks: list[str] = []
-        self._made = 0
-        self._leave: int | None = None
+        self._update_count = 0
+        self._pending_wait_status: int | None = None
         container.host.processes.append(self)
         if self._mode != "silent":
             self._subscribe()
 
     def kill(self) -> None:
-        self._end(9)
+        self._exit(9)
 
-    def _end(self, wait_status: int) -> None:
+    def _exit(self, wait_status: int) -> None:
         if self.running:
             self.running = False
             self.container.host.processes.remove(self)
@@ -61,7 +61,7 @@ class ScriptedExecutor:
             tasks = () if self._mode == "forgets" else tuple(self._tasks)
             self._port.submit(Subscribe(tasks=tasks, updates=updates))
 
-    def _take(self, event: Event) -> None:
+    def _handle_event(self, event: Event) -> None:
         if not self.running:
             return
         match event:
@@ -71,13 +71,13 @@ class ScriptedExecutor:
                 self._tasks.append(task_id)
                 self._run(task_id, json.loads(data or b"{}").get("steps", []))
             case UpdateAcknowledged(task_id=task_id, uuid=uuid):
-                self._tasks = [one for one in self._tasks if one != task_id]
+                self._tasks = [other_id for other_id in self._tasks if other_id != task_id]
                 self._unacknowledged.pop(uuid, None)
-                self._leave_if_said()
+                self._exit_when_acknowledged()
             case KillAsked(task_id=task_id) if self._mode != "stubborn":
-                self._update(task_id, "TASK_KILLED")
+                self._send_update(task_id, "TASK_KILLED")
             case ShutdownAsked() if self._mode != "stubborn":
-                self._end(0)
+                self._exit(0)
             case MessageReceived(data=data):
                 self._port.send_message(data)
             case (
@@ -88,23 +88,24 @@ class ScriptedExecutor:
 
     def _run(self, task_id: str, steps: list[str]) -> None:
         for step in steps:
-            name, _, rest = step.partition(":")
+            name, _, argument = step.partition(":")
             if name.startswith("TASK_"):
-                self._update(task_id, name)
+                self._send_update(task_id, name)
             elif name == "message":
-                self._port.send_message(rest.encode())
+                self._port.send_message(argument.encode())
             elif name in ("exit", "signal"):
-                self._leave = int(rest) << 8 if name == "exit" else int(rest)
-        self._leave_if_said()
+                self._pending_wait_status = int(argument) << 8 if name == "exit" else int(argument)
+        self._exit_when_acknowledged()
 
-    def _leave_if_said(self) -> None:
-        if self._leave is not None and not self._unacknowledged:
-            self._end(self._leave)
+    def _exit_when_acknowledged(self) -> None:
+        """Exit if the script has requested it and all updates are acknowledged."""
+        if self._pending_wait_status is not None and not self._unacknowledged:
+            self._exit(self._pending_wait_status)
 
-    def _update(self, task_id: str, state: str) -> None:
-        self._made += 1
-        made = uuid5(NAMESPACE_OID, f"{self.container.id}-{self._made}").hex
-        uuid = f"{made[:12]}8{made[13:]}" if self._mode == "uuid8" else made
+    def _send_update(self, task_id: str, state: str) -> None:
+        self._update_count += 1
+        valid_uuid = uuid5(NAMESPACE_OID, f"{self.container.id}-{self._update_count}").hex
+        uuid = f"{valid_uuid[:12]}8{valid_uuid[13:]}" if self._mode == "uuid8" else valid_uuid
         update = Update(task_id=task_id, uuid=uuid, state=state, message="")
         self._unacknowledged[uuid] = update
         self._port.submit(SendUpdate(update=update))

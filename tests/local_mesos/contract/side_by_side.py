@@ -1,4 +1,4 @@
-"""A real Mesos and an embedded one side by side: the first says what the second must do."""
+"""Run a real and an embedded Mesos side by side.  The real one defines the expected behaviour."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(-[SO]?\d+)?")
 
 @dataclass(frozen=True)
 class Side:
-    """Where one of them is."""
+    """The addresses and the agent's work directory of one of the two Mesos clusters."""
 
     master: str
     agent: str
@@ -31,7 +31,7 @@ class Side:
         return [int(address.rpartition(":")[2]) for address in (self.master, self.agent)]
 
     def without_ids(self, value: Any) -> Any:
-        """What differs from one Mesos to the next is left out of all texts."""
+        """Return `value` with placeholders for IDs, addresses, ports and the work directory."""
         if isinstance(value, dict):
             return {name: self.without_ids(item) for name, item in value.items()}
         if isinstance(value, list | tuple):
@@ -52,7 +52,7 @@ class Side:
 
 
 def leaves(value: Any, place: str = "") -> Iterator[tuple[str, Any]]:
-    """What is at the ends of all branches."""
+    """Yield the path and the value of every leaf in nested dicts and lists."""
     if value and isinstance(value, dict | list):
         items = value.items() if isinstance(value, dict) else enumerate(value)
         for name, item in items:
@@ -66,12 +66,12 @@ Compare = Callable[[Callable[[Side], dict[str, Any]]], None]
 
 @contextmanager
 def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[Compare]:
-    """Have the same conversation with both; it must go the same way."""
+    """Yield a function that runs a scenario on both clusters and asserts equal results."""
     master = {"allocation_interval": "50ms", "cluster": "embedded"}
     agent = {
         "executor_registration_timeout": f"{registration_seconds}secs",
         "executor_shutdown_grace_period": "500ms",
-        # As the embedded ones have them; nobody uses these ports.
+        # The same resources as an embedded agent has.  No task binds these ports.
         "resources": "ports:[1000-1099];cpus:4;mem:4096;disk:8192",
     }
     options = {
@@ -98,14 +98,14 @@ def side_by_side(folder: Path, registration_seconds: int = 60) -> Iterator[Compa
         )
         until(lambda: get_json(real.master.address, "/slaves")["slaves"], "the agent registered")
 
-        def compare(talk: Callable[[Side], dict[str, Any]]) -> None:
-            outcomes = both.map(lambda side: dict(leaves(side.without_ids(talk(side)))), sides)
-            expected, found = outcomes
+        def compare(scenario: Callable[[Side], dict[str, Any]]) -> None:
+            outcomes = both.map(lambda side: dict(leaves(side.without_ids(scenario(side)))), sides)
+            expected, actual = outcomes
             differences = [
-                f"{place}: Mesos {expected.get(place, 'nothing')!r:.300}, "
-                f"embedded {found.get(place, 'nothing')!r:.300}"
-                for place in expected | found
-                if expected.get(place, ...) != found.get(place, ...)
+                f"{path}: Mesos {expected.get(path, 'nothing')!r:.300}, "
+                f"embedded {actual.get(path, 'nothing')!r:.300}"
+                for path in expected | actual
+                if expected.get(path, ...) != actual.get(path, ...)
             ]
             assert not differences, "\n".join(differences)
 

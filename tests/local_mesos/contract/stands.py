@@ -1,7 +1,7 @@
-"""One Mesos to test, real, embedded or simulated, behind the same few words.
+"""A common test interface to a real, an embedded and a simulated Mesos.
 
-The first two are asked through the real adapters, over real sockets, with real executor
-processes; the simulated one through its port.  What is expected is in `test_stories.py`.
+The first two are reached through the real adapters and sockets, and run real executor processes.
+The simulated one is reached through its port.  `test_stories.py` has the expected behaviour.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ E = TypeVar("E", bound=Event)
 
 FRAMEWORK = "contract"
 FAILOVER_TIMEOUT = 60.0
-# Short, so that what waits for a time-out does not make the suite wait.
+# Short timeouts keep the tests that wait for them fast.
 QUICK: dict[str, Any] = {
     "allocation_interval": 0.05,
     "reregistration_timeout": 2.0,
@@ -70,7 +70,8 @@ AGENT_FLAGS = {
     "registration_backoff_factor": "50ms",
     "recovery_timeout": "30secs",
 }
-# Mesos allows no less; only for stories that wait for it, as a busy machine may be as slow as that.
+# The shortest ping timeout that Mesos allows.  Only tests that wait for an agent's loss use it,
+# because a busy machine can be this slow too.
 IMPATIENT: dict[str, Any] = {"ping_timeout": 1.0, "ping_timeouts_max": 2}
 IMPATIENT_FLAGS = {"agent_ping_timeout": "1secs", "max_agent_ping_timeouts": "2"}
 EMBEDDED_NAMES = {
@@ -80,12 +81,12 @@ EMBEDDED_NAMES = {
 
 
 def quick(impatient: bool) -> dict[str, Any]:
-    """Options of the stand-ins."""
+    """Return the timeouts for an embedded or simulated Mesos.  `impatient` shortens the pings."""
     return QUICK | (IMPATIENT if impatient else {})
 
 
 class Port(ABC):
-    """A scheduler process as far as Mesos can tell: commands in, events out."""
+    """A scheduler's connection to Mesos, which takes commands and posts events."""
 
     @abstractmethod
     def submit(self, command: Command, /) -> None: ...
@@ -94,43 +95,43 @@ class Port(ABC):
 
 
 class Stand(ABC):
-    """One Mesos with agents "1", "2", …; times are the stand's own."""
+    """A Mesos under test.  Agents are numbered from 1, and time may be real or simulated."""
 
     @abstractmethod
     def port(self, post: Post[Event], failover_timeout: float, role: str = "") -> Port: ...
     @abstractmethod
     def pass_time(self, until: Callable[[], bool], seconds: float) -> bool:
-        """Let time pass until something holds; whether it did within `seconds`."""
+        """Let up to `seconds` pass, and return whether `until` became true."""
 
     @abstractmethod
     def command(self) -> str:
-        """The shell command of the scripted executor."""
+        """Return the shell command that starts the scripted executor."""
 
     @abstractmethod
     def pause(self, agent: int) -> None:
-        """SIGSTOP of an agent's process."""
+        """Freeze an agent's process, as SIGSTOP does."""
 
     @abstractmethod
     def resume(self, agent: int) -> None: ...
     @abstractmethod
     def kill(self, agent: int) -> None:
-        """SIGKILL of an agent's process; its executors live on."""
+        """Kill an agent's process.  Its executors keep running."""
 
     @abstractmethod
     def restart(self, agent: int) -> None:
-        """The same, and it is started again."""
+        """Kill an agent's process, and start it again."""
 
     @abstractmethod
     def runs(self, agent: int) -> bool:
-        """Whether an agent's process does."""
+        """Return whether an agent's process is running."""
 
     @abstractmethod
     def fail_over(self) -> None:
-        """The master dies, and the next one leads."""
+        """Kill the master, and let a new one take over."""
 
     @abstractmethod
     def rescind(self) -> None:
-        """All offers are taken back."""
+        """Rescind all outstanding offers."""
 
     @abstractmethod
     def close(self) -> None: ...
@@ -138,12 +139,12 @@ class Stand(ABC):
     def scheduler(
         self, framework_id: str = "", failover: float = FAILOVER_TIMEOUT, role: str = ""
     ) -> Session:
-        """A scheduler that is not subscribed yet."""
+        """Return a new scheduler that is not subscribed yet."""
         return Session(self, framework_id, failover, role)
 
 
 class Session:
-    """A scheduler; remembers every event and waits for those of interest."""
+    """A test scheduler that buffers every event until the test waits for it."""
 
     def __init__(self, stand: Stand, framework_id: str, failover: float, role: str = "") -> None:
         self.framework_id = framework_id
@@ -152,7 +153,7 @@ class Session:
         self._port = stand.port(self._seen.append, failover, role)
 
     def close(self) -> None:
-        """The process ends."""
+        """Disconnect, as if the scheduler's process had exited."""
         self._port.close()
 
     def submit(self, command: Command) -> None:
@@ -161,27 +162,27 @@ class Session:
     def wait(
         self, kind: type[E], wanted: Callable[[E], object] = lambda _: True, seconds: float = 60.0
     ) -> E:
-        """The first event of that kind not waited for before; others stay for later."""
-        found: list[E] = []
+        """Wait for the first matching event, remove it from the buffer, and return it."""
+        matches: list[E] = []
 
         def look() -> bool:
             for event in self._seen:
                 if isinstance(event, kind) and wanted(event):
-                    found.append(event)
+                    matches.append(event)
                     self._seen.remove(event)
                     return True
             return False
 
         if not self._stand.pass_time(look, seconds):
             raise TimedOut(f"no {kind.__name__} in {self._seen}")
-        return found[0]
+        return matches[0]
 
     def has(self, kind: type[Event]) -> bool:
-        """Whether such an event has come and was not waited for."""
+        """Return whether an event of type `kind` is in the buffer."""
         return any(isinstance(event, kind) for event in self._seen)
 
     def none_of(self, kind: type[E], wanted: Callable[[E], bool], seconds: float) -> None:
-        """Nothing of that kind comes for so long, nor has come unseen."""
+        """Assert that no matching event is in the buffer or arrives within `seconds`."""
 
         def look() -> bool:
             return any(isinstance(event, kind) and wanted(event) for event in self._seen)
@@ -189,31 +190,31 @@ class Session:
         assert not self._stand.pass_time(look, seconds), self._seen
 
     def do(self, command: Command) -> None:
-        """Submit and wait until it is done."""
+        """Submit `command`, and wait until it succeeds."""
         self.submit(command)
         self.wait(CommandDone, lambda event: event.command is command)
 
     def refused(self, command: Command) -> str:
-        """Submit and wait until it is refused; why."""
+        """Submit `command`, wait until it fails, and return the reason."""
         self.submit(command)
         return self.wait(CommandFailed, lambda event: event.command is command).reason
 
     def subscribe(self) -> Subscribed:
-        """Subscribe, as the framework that it is if it is one."""
+        """Subscribe, with the existing framework ID if there is one."""
         self.submit(Subscribe(framework_id=self.framework_id))
         event = self.wait(Subscribed)
         self.framework_id = event.framework_id
         return event
 
     def offer(self, agent_id: str = "") -> Offer:
-        """The next offer, of that agent."""
+        """Wait for the next offer, which must be from `agent_id` if that is set."""
         event = self.wait(
             OffersReceived, lambda e: any(agent_id in ("", o.agent_id) for o in e.offers)
         )
         return next(o for o in event.offers if agent_id in ("", o.agent_id))
 
     def task(self, offer: Offer, task_id: str, *steps: str, mode: str = "", **more: Any) -> Task:
-        """A task on the offer's agent."""
+        """Build a task that runs the script `steps` on the offer's agent."""
         fields: dict[str, Any] = {
             "id": task_id,
             "name": "contract",
@@ -240,7 +241,7 @@ class Session:
         return offer
 
     def status(self, task_id: str, state: TaskState, reason: str = "") -> TaskStatus:
-        """The next such status."""
+        """Wait for the task's next status with this state, and with `reason` if that is set."""
 
         def wanted(event: TaskUpdated) -> bool:
             status = event.status
@@ -250,9 +251,9 @@ class Session:
         return self.wait(TaskUpdated, wanted).status
 
     def acknowledge(self, task_id: str, state: TaskState) -> TaskStatus:
-        """Acknowledge what comes of a task until that is such a status.
+        """Acknowledge the task's updates until one has `state`, and return that status.
 
-        An acknowledgement may be lost on its way to the agent; then the same update comes again.
+        An update may arrive twice, because an acknowledgement can be lost on its way to the agent.
         """
         while True:
             event = self.wait(TaskUpdated, lambda e: e.status.task_id == task_id and e.status.uuid)
@@ -261,14 +262,14 @@ class Session:
                 return event.status
 
     def run(self, task_id: str, mode: str = "") -> Offer:
-        """Have a task running, acknowledged."""
+        """Launch a task, acknowledge its TASK_RUNNING, and return the offer that it used."""
         offer = self.launch(task_id, "TASK_RUNNING", mode=mode)
         self.acknowledge(task_id, TaskState.RUNNING)
         return offer
 
 
 class SimulatedStand(Stand):
-    """Under a virtual clock."""
+    """The simulated Mesos, which runs on a virtual clock."""
 
     def __init__(self, agents: int, impatient: bool) -> None:
         random = Random(1)
@@ -325,7 +326,7 @@ class SimulatedStand(Stand):
         self.mesos.rescind_offers()
 
     def close(self) -> None:
-        """Nothing runs."""
+        """Do nothing, because the simulation has no processes or sockets."""
 
 
 class _AdapterPort(Port):
@@ -350,7 +351,7 @@ class _AdapterPort(Port):
 
 
 class ProcessStand(Stand):
-    """Real sockets, real executor processes, real time."""
+    """The base of the stands that use real sockets, executor processes and time."""
 
     master = ""
 
@@ -358,7 +359,7 @@ class ProcessStand(Stand):
         self._stack = ExitStack()
 
     def port(self, post: Post[Event], failover_timeout: float, role: str = "") -> Port:
-        # A list's append is atomic, and nobody but the test looks at it.
+        # No lock is needed: `post` is an atomic list append, and only the test reads the list.
         port = _AdapterPort(self.master, post, failover_timeout, role)
         self._stack.callback(port.close)
         return port
@@ -414,19 +415,19 @@ class RealStand(ProcessStand):
         self.mesos.restart_master()
 
     def rescind(self) -> None:
-        # Whatever the new schedule says, every offer is taken back.
+        # Any update of the maintenance schedule rescinds all offers.
         assert post_json(self.master, "/maintenance/schedule", {})[0] == 200
 
 
 class EmbeddedStand(ProcessStand):
-    """The embedded one."""
+    """The embedded Mesos, whose faults are injected through its control API."""
 
     def __init__(self, agents: int, impatient: bool, work_dir: Path) -> None:
         super().__init__()
         options = quick(impatient).items()
-        named = {EMBEDDED_NAMES.get(name, name): value for name, value in options}
+        embedded_options = {EMBEDDED_NAMES.get(name, name): value for name, value in options}
         self.mesos = self._stack.enter_context(
-            running(work_dir, master_port=0, agent_port=0, agents=agents, **named)
+            running(work_dir, master_port=0, agent_port=0, agents=agents, **embedded_options)
         )
         self.master = self.mesos.master
 

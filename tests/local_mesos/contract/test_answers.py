@@ -1,4 +1,4 @@
-"""What masters and agents answer to those who read: from the embedded Mesos as from Mesos."""
+"""The embedded Mesos' HTTP endpoints and operator API respond as those of Apache Mesos do."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ OF_AGENTS = (
 
 
 def asked(address: str, path: str, body: str = "", kind: str = "application/json") -> list[Any]:
-    """GET, or POST of a body."""
+    """Send a GET, or a POST if there is a body.  Return the status, main headers and body."""
     headers = {"Content_Type": kind} if body else {}
     method = "POST" if body else "GET"
     status, heads, answer = request(address, method, path, body.encode() or None, **headers)
@@ -43,7 +43,7 @@ def asked(address: str, path: str, body: str = "", kind: str = "application/json
     return [status, {name: heads.get(name) for name in named}, answer]
 
 
-def test_short_answers(compare: Compare) -> None:
+def test_simple_endpoints_respond_as_on_mesos(compare: Compare) -> None:
     def talk(side: Side) -> Json:
         master = {f"master {path}": asked(side.master, path) for path in OF_MASTERS}
         agent = {f"agent {path}": asked(side.agent, path) for path in OF_AGENTS}
@@ -63,7 +63,7 @@ OPERATOR_CALLS = [
 ]
 
 
-def test_the_operator_api(compare: Compare) -> None:
+def test_the_operator_api_responds_as_on_mesos(compare: Compare) -> None:
     def talk(side: Side) -> Json:
         answers = {call: asked(side.master, "/api/v1", call) for call in OPERATOR_CALLS}
         for body in ("frameworkId=nope", "x=1"):
@@ -75,7 +75,7 @@ def test_the_operator_api(compare: Compare) -> None:
 
 
 def shape(body: bytes) -> Json:
-    """The names of all fields, and of what type they are."""
+    """Return the type of each field in a JSON body, by path."""
     return {
         re.sub(r"/\d+", "", place): "number" if type(value) is int else type(value).__name__
         for place, value in leaves(json.loads(body, parse_float=int_of))
@@ -83,8 +83,8 @@ def shape(body: bytes) -> Json:
     }
 
 
-def test_teardown_by_an_operator(compare: Compare) -> None:
-    """The scheduler's stream ends; what ran was killed."""
+def test_an_operator_teardown_has_the_same_effects_as_on_mesos(compare: Compare) -> None:
+    """The scheduler's stream ends, and its tasks are killed."""
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
@@ -117,8 +117,8 @@ LONG_READINGS = {
 }
 
 
-def test_the_fields_of_long_answers(tmp_path: Path) -> None:
-    """While one executor has a task, and nothing was before."""
+def test_state_endpoints_have_the_same_fields_as_on_mesos(tmp_path: Path) -> None:
+    """The clusters are fresh, and each runs one executor with one task."""
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
@@ -144,8 +144,7 @@ def test_the_fields_of_long_answers(tmp_path: Path) -> None:
         compare(talk)
 
 
-def test_the_operators_events(compare: Compare) -> None:
-    """What a subscriber of the operator API hears of a framework and its task."""
+def test_operator_events_have_the_same_order_and_fields_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         connection = http.client.HTTPConnection(side.master, timeout=60)

@@ -1,4 +1,4 @@
-"""Executor calls that are odd, or wrong in one thing: the embedded agent answers as Mesos' does."""
+"""The embedded agent handles unusual and invalid executor calls as a real agent does."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ UPDATES: list[Change] = [
 
 
 class Impostor:
-    """Speaks for an executor whose process says nothing, and has one task, `t`."""
+    """Makes API calls on behalf of a silent executor process that has one task, `t`."""
 
     def __init__(self, side: Side, scheduler: Scheduler) -> None:
         self.ids: Json = {
@@ -87,7 +87,7 @@ class Impostor:
         self._scheduler.accept(offer, custom_task("t", offer, executor_info("e", "silent")))
         until(self._process_runs, "the executor's process")
         assert self.subscribe({})[0] == 200
-        # An agent dies of updates of tasks that it has not handed out.
+        # An agent crashes on an update for a task that it has not delivered yet.
         self.hears("LAUNCH")
         return self
 
@@ -123,11 +123,12 @@ class Impostor:
                 self.events += map(json.loads, decoder.feed(data))
 
     def hears(self, kind: str) -> None:
-        """Wait for such an event."""
+        """Wait for an event of type `kind`."""
         until(lambda: kind in [one["type"] for one in self.events], kind)
 
     def settle(self) -> None:
-        """Wait until the agent has said all that there is to say."""
+        """Wait for all outstanding events, by sending an update and awaiting its
+        acknowledgement."""
         last = next(self._updates)
         assert self.post(self.update(last))[0] == 202
         until(lambda: uuid(last) in json.dumps(self.events[-1:]), "the last one is stored")
@@ -145,7 +146,7 @@ class Impostor:
         return status, answer
 
     def update(self, number: int, state: str = "TASK_RUNNING") -> Json:
-        """A right call."""
+        """Return a valid UPDATE call."""
         status = {
             "task_id": {"value": "t"},
             "state": state,
@@ -157,8 +158,8 @@ class Impostor:
         return {**self.ids, "type": "UPDATE", "update": {"status": status}}
 
 
-def test_updates(compare: Compare) -> None:
-    """The answer, what the scheduler is told, and whether the executor hears that it is stored."""
+def test_unusual_updates_are_handled_as_on_mesos(compare: Compare) -> None:
+    """The response, the forwarded status and the acknowledgement are compared."""
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
@@ -191,8 +192,7 @@ def test_updates(compare: Compare) -> None:
     compare(talk)
 
 
-def test_what_schedulers_say(compare: Compare) -> None:
-    """KILL, MESSAGE and SHUTDOWN as the executor hears them."""
+def test_kill_message_and_shutdown_reach_the_executor_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
@@ -217,12 +217,12 @@ SUBSCRIPTIONS: dict[str, Json] = {
 }
 
 
-def test_subscribing_again(compare: Compare) -> None:
-    """The first stream ends.  What is named is stored, if it is not known yet."""
+def test_an_executor_resubscribes_as_on_mesos(compare: Compare) -> None:
+    """The first stream ends.  The agent stores the listed updates that are new to it."""
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
-            executor.settle()  # An agent drops tasks that were neither spoken of nor named.
+            executor.settle()  # An agent drops tasks that have no update and are not listed.
             update = executor.update(1)["update"]
             bodies = SUBSCRIPTIONS | {
                 "an update": {"unacknowledged_updates": update},

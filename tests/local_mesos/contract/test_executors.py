@@ -1,4 +1,4 @@
-"""How executors live and end: on the embedded Mesos as on Mesos."""
+"""Executors start and exit on the embedded Mesos as they do on Apache Mesos."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ COMMANDS: dict[str, Json] = {
 }
 
 
-def test_ends(compare: Compare) -> None:
-    """FAILURE with the wait status, and all words of the task."""
+def test_executor_exits_and_launch_failures_are_reported_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
@@ -51,7 +50,7 @@ def test_ends(compare: Compare) -> None:
             scheduler.accept(offer, *tasks)
             endings = {name: ending(scheduler, name) for name in (*ENDS, *COMMANDS)}
         for name in ("can not be fetched", "is refused"):
-            # Of the process that waits for the fetcher, which is not Mesos' own here.
+            # This status belongs to the fetcher's parent, which is not Mesos' own program here.
             del endings[name]["failure"]["status"]
         return endings
 
@@ -59,7 +58,7 @@ def test_ends(compare: Compare) -> None:
 
 
 def ending(scheduler: Scheduler, name: str) -> Json:
-    """What is said of an executor and of its task, which has the same name."""
+    """Return an executor's FAILURE event and the updates of its task, which has the same name."""
     failure = scheduler.failure(name)
     told: list[Json] = []
 
@@ -75,7 +74,7 @@ def ending(scheduler: Scheduler, name: str) -> Json:
     return {"failure": failure, "told": told}
 
 
-def test_one_that_never_subscribes(tmp_path: Path) -> None:
+def test_an_executor_that_never_subscribes_fails_as_on_mesos(tmp_path: Path) -> None:
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
             offer = scheduler.offer()
@@ -86,7 +85,7 @@ def test_one_that_never_subscribes(tmp_path: Path) -> None:
         compare(talk)
 
 
-def test_a_kill_before_the_task_is_handed_over(compare: Compare) -> None:
+def test_a_kill_before_the_task_is_delivered_is_reported_as_on_mesos(compare: Compare) -> None:
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
             offer = scheduler.offer()
@@ -98,8 +97,7 @@ def test_a_kill_before_the_task_is_handed_over(compare: Compare) -> None:
     compare(talk)
 
 
-def test_the_environment(compare: Compare) -> None:
-    """Every variable that Mesos sets, and no other."""
+def test_an_executor_gets_the_same_environment_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:

@@ -1,4 +1,4 @@
-"""Scheduler calls that are odd, or wrong in one thing: the embedded Mesos answers as Mesos does."""
+"""The embedded master handles unusual and invalid scheduler calls as a real master does."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ PORTS = {"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": 1000,
 TASK["resources"] = [*TASK["resources"], PORTS]
 
 RIGHT: dict[str, Json] = {
-    # Of an offer that does not exist: what can be read is dropped, and nothing is used up.
+    # The offer does not exist, so a well-formed task is dropped and uses no resources.
     "ACCEPT": {
         "offer_ids": [NOBODY],
         "operations": [{"type": "LAUNCH", "launch": {"task_infos": [TASK]}}],
@@ -172,7 +172,7 @@ def post(side: Side, stream_id: str, call: Any, **headers: str) -> tuple[int, by
 
 
 @pytest.mark.parametrize("kind", RIGHT)
-def test_calls(compare: Compare, kind: str) -> None:
+def test_calls_with_one_changed_field_are_answered_as_on_mesos(compare: Compare, kind: str) -> None:
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
             right = {
@@ -207,7 +207,7 @@ BODIES: dict[str, bytes] = {
 }
 
 
-def test_bodies(compare: Compare) -> None:
+def test_unusual_json_bodies_are_answered_as_on_mesos(compare: Compare) -> None:
     compare(lambda side: {name: post(side, "", body) for name, body in BODIES.items()})
 
 
@@ -221,7 +221,7 @@ HEADERS: dict[str, dict[str, str]] = {
 }
 
 
-def test_headers_and_methods(compare: Compare) -> None:
+def test_unusual_headers_and_methods_are_answered_as_on_mesos(compare: Compare) -> None:
     def talk(side: Side) -> Json:
         path = "/api/v1/scheduler"
         answers = {
@@ -235,8 +235,7 @@ def test_headers_and_methods(compare: Compare) -> None:
     compare(talk)
 
 
-def test_streams_and_frameworks(compare: Compare) -> None:
-    """Who is not subscribed, or no longer, is told so."""
+def test_calls_without_a_valid_subscription_are_refused_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
@@ -287,14 +286,14 @@ SUBSCRIPTIONS: list[Change] = [
 
 
 def subscribed(side: Side, call: Json) -> Any:
-    """The status and, if there is a stream, what it begins with, or the refusal."""
+    """Send SUBSCRIBE, and return the status with the first event or the error text."""
     connection = http.client.HTTPConnection(side.master, timeout=60)
     headers = {"Content-Type": "application/json", "Accept": "application/json"}
     connection.request("POST", "/api/v1/scheduler", json.dumps(call), headers)
     answer = connection.getresponse()
     if answer.status == 200:
         event = json.loads(answer.read(int(answer.readline())))
-        # Its own address, and what later versions of it can do.
+        # The master's address and its version-dependent capabilities may differ.
         event.get("subscribed", {}).pop("master_info", None)
         result: Any = event
     else:
@@ -304,7 +303,7 @@ def subscribed(side: Side, call: Json) -> Any:
     return answer.status, result
 
 
-def test_subscriptions(compare: Compare) -> None:
+def test_unusual_subscriptions_are_answered_as_on_mesos(compare: Compare) -> None:
     def talk(side: Side) -> Json:
         answers = {}
         for one in SUBSCRIPTIONS:
@@ -322,8 +321,8 @@ def test_subscriptions(compare: Compare) -> None:
     compare(talk)
 
 
-def test_first_events(compare: Compare) -> None:
-    """SUBSCRIBED; and then, one as soon as the other, HEARTBEAT and the offer of a whole agent."""
+def test_subscribed_heartbeat_and_offers_events_are_the_same_as_on_mesos(compare: Compare) -> None:
+    """The heartbeat and the offer may arrive in either order."""
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
@@ -349,8 +348,8 @@ AGAIN: list[Change] = [
 ]
 
 
-def test_subscribing_again(compare: Compare) -> None:
-    """What of a framework can change, and what becomes of its first scheduler."""
+def test_resubscribing_with_changed_framework_info_works_as_on_mesos(compare: Compare) -> None:
+    """The same fields may change, and the effect on the first scheduler is the same."""
 
     def talk(side: Side) -> Json:
         return {named(change): subscribed_again(side, change) for change in AGAIN}

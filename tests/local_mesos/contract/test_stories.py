@@ -1,4 +1,4 @@
-"""What a scheduler sees of Mesos, the same of the real, the embedded and the simulated one."""
+"""A scheduler sees the same behaviour from the real, the embedded and the simulated Mesos."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ STANDS: dict[str, Callable[[int, bool, Path], Stand]] = {
     params=[pytest.param("real", marks=[pytest.mark.real, needed]), "embedded", "simulated"]
 )
 def start(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Start]:
-    """Start a Mesos with some agents; an impatient master gives up a silent one after 2 s."""
+    """Yield a function that starts a Mesos.  With `impatient`, agents time out after 2 s."""
     with ExitStack() as stack:
 
         def begin(agents: int = 1, impatient: bool = False) -> Stand:
@@ -82,19 +82,19 @@ def start(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Start]:
 
 
 def subscribed(stand: Stand, framework_id: str = "") -> Session:
-    """A scheduler that is subscribed."""
+    """Return a new, subscribed scheduler."""
     session = stand.scheduler(framework_id)
     session.subscribe()
     return session
 
 
 def state(session: Session) -> MasterState:
-    """The master's state."""
+    """Read the master's state."""
     session.submit(ReadMasterState(subscription=1))
     return session.wait(MasterStateRead).state
 
 
-def test_who_subscribes_gets_an_id_and_an_offer_of_every_agent(start: Start) -> None:
+def test_a_new_framework_gets_an_id_and_an_offer_from_every_agent(start: Start) -> None:
     session = subscribed(start(agents=2))
     offers = session.wait(OffersReceived).offers
     assert len({offer.agent_id for offer in offers}) == 2
@@ -128,7 +128,7 @@ def test_a_suppressed_framework_gets_no_offers_until_it_revives(start: Start) ->
     session.offer()
 
 
-def test_a_rescinded_offer_is_void(start: Start) -> None:
+def test_a_task_launched_on_a_rescinded_offer_is_dropped(start: Start) -> None:
     stand = start()
     session = subscribed(stand)
     offer = session.offer()
@@ -138,7 +138,7 @@ def test_a_rescinded_offer_is_void(start: Start) -> None:
     session.status("t", TaskState.DROPPED, "REASON_INVALID_OFFERS")
 
 
-def test_updates_come_one_after_the_other_each_after_the_acknowledgement(start: Start) -> None:
+def test_each_update_waits_for_the_acknowledgement_of_the_previous_one(start: Start) -> None:
     session = subscribed(start())
     session.launch("t", "TASK_STARTING", "TASK_RUNNING", "TASK_FINISHED")
     starting = session.status("t", TaskState.STARTING)
@@ -163,7 +163,7 @@ def test_an_unacknowledged_update_comes_again_when_a_scheduler_subscribes(start:
     assert (again.uuid, again.state) == (running.uuid, TaskState.RUNNING)
 
 
-def test_what_a_launch_leaves_of_an_offer_is_offered_again_after_five_seconds(
+def test_the_rest_of_a_used_offer_is_withheld_and_returns_on_revive(
     start: Start,
 ) -> None:
     session = subscribed(start())
@@ -191,7 +191,7 @@ def test_a_kill_of_an_unknown_task_is_answered_like_a_reconciliation(start: Star
     session.status("none", TaskState.UNKNOWN, RECONCILIATION)
 
 
-def test_reconciliation_knows_what_runs_and_who_never_did(start: Start) -> None:
+def test_reconciliation_reports_running_gone_and_unknown_tasks(start: Start) -> None:
     session = subscribed(start())
     offer = session.run("t")
     asked = (("t", offer.agent_id), ("none", offer.agent_id), ("none2", "no-such-agent"))
@@ -231,7 +231,7 @@ BAD_TASKS: dict[str, tuple[dict[str, Any], str]] = {
 }
 
 
-def test_a_task_that_can_not_be_is_an_error_and_those_beside_it_are_launched(start: Start) -> None:
+def test_invalid_tasks_fail_and_a_valid_task_in_the_same_launch_runs(start: Start) -> None:
     session = subscribed(start())
     session.run("t")
     session.do(Revive())
@@ -246,7 +246,7 @@ def test_a_task_that_can_not_be_is_an_error_and_those_beside_it_are_launched(sta
     session.acknowledge("good", TaskState.RUNNING)
 
 
-def test_a_resource_that_can_not_be_spoils_all_that_is_launched_with_it(start: Start) -> None:
+def test_an_invalid_resource_fails_every_task_in_the_same_launch(start: Start) -> None:
     session = subscribed(start())
     offer = session.offer()
     bad = session.task(offer, "bad", resources=(resource("cpus", -1.0),))
@@ -258,7 +258,7 @@ def test_a_resource_that_can_not_be_spoils_all_that_is_launched_with_it(start: S
         )
 
 
-def test_a_second_scheduler_takes_over_and_the_first_is_told(start: Start) -> None:
+def test_a_second_scheduler_takes_over_and_the_first_is_disconnected(start: Start) -> None:
     stand = start()
     first = subscribed(stand)
     first.run("t")
@@ -305,7 +305,7 @@ def test_a_lost_agent_is_unreachable_and_its_task_runs_when_it_is_back(start: St
     session.do(Reconcile(tasks=(("t", offer.agent_id), ("t", ""))))
     session.status("t", TaskState.UNREACHABLE, RECONCILIATION)
     session.status("t", TaskState.UNKNOWN, RECONCILIATION)
-    # Asked for all tasks, a master names those of the agents that it has.
+    # Implicit reconciliation covers only the tasks of registered agents.
     session.do(Reconcile(tasks=()))
     session.none_of(TaskUpdated, lambda _: True, seconds=0.3)
     stand.resume(1)
@@ -313,7 +313,7 @@ def test_a_lost_agent_is_unreachable_and_its_task_runs_when_it_is_back(start: St
     assert state(session).registered_agents == {offer.agent_id}
 
 
-def test_the_offers_of_an_agent_are_void_as_soon_as_its_process_dies(start: Start) -> None:
+def test_offers_are_rescinded_as_soon_as_their_agent_dies(start: Start) -> None:
     stand = start()
     session = subscribed(stand)
     offer = session.offer()
@@ -321,8 +321,8 @@ def test_the_offers_of_an_agent_are_void_as_soon_as_its_process_dies(start: Star
     session.wait(OfferRescinded, lambda event: event.offer_id == offer.id)
 
 
-def test_what_becomes_of_tasks_whose_agent_is_killed_and_started_again(start: Start) -> None:
-    """Executors that come back, stay away, or do not name a task of which nothing was said yet."""
+def test_a_restarted_agent_keeps_only_tasks_that_executors_reregister(start: Start) -> None:
+    """A task is GONE if its executor stays away, and DROPPED if the executor never reports it."""
     stand = start()
     session = subscribed(stand)
     offer = session.offer()
@@ -345,7 +345,7 @@ def test_what_becomes_of_tasks_whose_agent_is_killed_and_started_again(start: St
     assert lost.wait_status == 9
     dropped = session.acknowledge("forgotten", TaskState.DROPPED)
     assert (dropped.source, dropped.reason) == ("SOURCE_AGENT", "REASON_AGENT_RESTARTED")
-    # What was not acknowledged comes again, and who runs can be spoken to.
+    # An unacknowledged update is sent again, and a surviving executor receives messages.
     assert session.acknowledge("back", TaskState.RUNNING).uuid == running.uuid
     session.do(SendMessage(executor_id="executor-back", agent_id=offer.agent_id, data=b"still?"))
     # The other executors repeat their first message if the agent died before it answered them.
@@ -355,8 +355,8 @@ def test_what_becomes_of_tasks_whose_agent_is_killed_and_started_again(start: St
     session.status("named", TaskState.STAGING, RECONCILIATION)
 
 
-def test_an_executor_whose_uuids_are_of_version_8_has_nothing_that_runs(start: Start) -> None:
-    """What was refused and is named again when it subscribes ends the agent's process."""
+def test_version_8_uuids_are_refused_and_crash_a_restarted_agent(start: Start) -> None:
+    """The agent crashes when SUBSCRIBE lists the refused update."""
     stand = start()
     session = subscribed(stand)
     session.launch("t", "TASK_RUNNING", "message:said so", mode="uuid8")
@@ -392,7 +392,7 @@ def test_a_shutdown_is_enforced_and_a_kill_is_not(start: Start) -> None:
     assert session.wait(ExecutorLost).wait_status == 9
 
 
-def test_a_message_goes_there_and_another_comes_back(start: Start) -> None:
+def test_framework_messages_reach_the_executor_and_the_scheduler(start: Start) -> None:
     session = subscribed(start())
     offer = session.run("t")
     session.do(SendMessage(executor_id="executor-t", agent_id=offer.agent_id, data=b"\x00hello"))
@@ -405,7 +405,7 @@ def test_a_message_goes_there_and_another_comes_back(start: Start) -> None:
 
 
 def subscribed_again(stand: Stand, session: Session) -> None:
-    """By one attempt after the other: a master that has just begun to lead refuses the first."""
+    """Retry SUBSCRIBE until it succeeds.  A newly elected master refuses the first attempts."""
 
     def tried() -> bool:
         session.submit(Subscribe(framework_id=session.framework_id))
@@ -417,7 +417,7 @@ def subscribed_again(stand: Stand, session: Session) -> None:
 
 
 def test_a_new_master_knows_agents_and_tasks_as_they_come_back(start: Start) -> None:
-    """Until then it says nothing of them."""
+    """It does not answer a reconciliation for a task whose agent has not re-registered."""
     stand = start(agents=2)
     session = subscribed(stand)
     offers = session.wait(OffersReceived).offers
@@ -446,7 +446,7 @@ def test_a_new_master_knows_agents_and_tasks_as_they_come_back(start: Start) -> 
 
 @pytest.fixture(scope="module", autouse=True)
 def unacknowledged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session | None]:
-    """An update waits on the real Mesos while the other stories are told, if it can run."""
+    """Leave an update unacknowledged on a real Mesos, if available, while the other tests run."""
     if not real_mesos.here():
         yield None
         return
@@ -461,7 +461,7 @@ def unacknowledged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session
 
 @pytest.mark.real
 @needed
-def test_an_unacknowledged_update_comes_again_by_itself(unacknowledged: Session) -> None:
-    """After 10 s, for which Mesos has no option."""
+def test_an_unacknowledged_update_is_resent_after_a_timeout(unacknowledged: Session) -> None:
+    """The timeout is 10 s, and Mesos has no option to shorten it."""
     running = unacknowledged.status("t", TaskState.RUNNING)
     assert unacknowledged.status("t", TaskState.RUNNING) == running

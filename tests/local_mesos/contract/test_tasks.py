@@ -1,4 +1,4 @@
-"""Tasks that are odd, or wrong in one thing: the embedded Mesos takes those that Mesos takes."""
+"""The embedded Mesos accepts and rejects the same unusual tasks as Apache Mesos."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ TASKS: list[Change] = [
     ("executor.shutdown_grace_period", {"nanoseconds": 2**63}),
     ("executor.command.environment.variables.0.value", LEFT_OUT),
     ("executor.command.environment.variables.0.type", "SECRET"),
-    # The same executor with other words: it is the first one's that counts.
+    # The same executor ID with a different ExecutorInfo.  The first task's definition applies.
     ("executor.name", "another"),
     ("executor.command.value", "true"),
     ("executor.resources", []),
@@ -60,8 +60,8 @@ TASKS: list[Change] = [
 ]
 
 
-def test_one_accept(compare: Compare) -> None:
-    """Each task is looked at for itself; those that are right run in the one executor."""
+def test_each_task_of_one_accept_is_validated_as_on_mesos(compare: Compare) -> None:
+    """The valid tasks share one executor."""
 
     def talk(side: Side) -> Json:
         with Scheduler(side.master) as scheduler:
@@ -78,7 +78,7 @@ def test_one_accept(compare: Compare) -> None:
 
 
 def outcome(scheduler: Scheduler, task: Json) -> Json:
-    """The first word of a task, without amounts, and without the rest of long messages."""
+    """Return a task's first status, without variable fields and with a shortened message."""
     status = scheduler.update(task["task_id"]["value"])
     first_line = status.get("message", "").split("\n")[0]
     status["message"] = re.sub("Total resources .*", "Total resources", first_line)
@@ -108,8 +108,7 @@ BAD_RESOURCES: list[Json] = [
 ]
 
 
-def test_resources_that_can_not_be(compare: Compare) -> None:
-    """They spoil whatever is launched with them."""
+def test_invalid_resources_fail_the_whole_launch_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         answers = {}
@@ -134,8 +133,7 @@ OFFERS: dict[str, list[str]] = {
 }
 
 
-def test_offers_that_can_not_be_accepted(compare: Compare) -> None:
-    """What was to be launched on them is dropped, and they are free again."""
+def test_an_accept_of_invalid_offers_drops_its_task_as_on_mesos(compare: Compare) -> None:
 
     def talk(side: Side) -> Json:
         answers = {}
@@ -152,8 +150,8 @@ def test_offers_that_can_not_be_accepted(compare: Compare) -> None:
     compare(talk)
 
 
-def test_tasks_that_nobody_knows(compare: Compare) -> None:
-    """By RECONCILE and by KILL, with an agent, with none and with an unknown one."""
+def test_unknown_tasks_are_reported_as_on_mesos(compare: Compare) -> None:
+    """RECONCILE and KILL are each sent with a known agent, an unknown agent and no agent."""
 
     def talk(side: Side) -> Json:
         answers = {}

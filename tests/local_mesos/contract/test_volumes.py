@@ -1,4 +1,4 @@
-"""Reservations and persistent volumes: both stand-ins have them as the real Mesos does."""
+"""Reservations and persistent volumes work alike on the real, embedded and simulated Mesos."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def subscribed(stand: Stand, role: str = ROLE) -> Session:
 
 
 def on_volume(session: Session, offer: Offer, size: float = 512.0) -> Task:
-    """A task for which all is reserved, with a volume that is to be made."""
+    """Build a task whose launch reserves its resources and creates a volume."""
     wanted = (("cpus", 0.1), ("mem", 64.0), ("disk", 512.0))
     taken = [part for name, amount in wanted for part in take_scalar(offer.resources, name, amount)]
     cpus, memory, disk = as_reserved(taken, CLAIM, ROLE, "")
@@ -76,18 +76,18 @@ def on_volume(session: Session, offer: Offer, size: float = 512.0) -> Task:
 
 
 def kept(offer: Offer) -> dict[str, float]:
-    """What an offer has that is reserved; a volume by its id."""
+    """Return the amounts of an offer's reserved resources, by volume ID or resource name."""
     return {volume_id(one) or one.name: one.amount for one in offer.resources if claim_of(one)}
 
 
 def next_with(session: Session, wanted: dict[str, float]) -> Offer:
-    """The next offer with just that reserved."""
+    """Wait for an offer whose reservations are exactly `wanted`."""
     event = session.wait(OffersReceived, lambda e: any(kept(o) == wanted for o in e.offers))
     return next(offer for offer in event.offers if kept(offer) == wanted)
 
 
 def finished(stand: Stand) -> Session:
-    """Who has had a task on a volume."""
+    """Run a task on a new volume until it finishes, and return its scheduler."""
     session = subscribed(stand)
     offer = session.offer()
     session.do(Launch(offer_ids=(offer.id,), tasks=(on_volume(session, offer),)))
@@ -96,15 +96,15 @@ def finished(stand: Stand) -> Session:
 
 
 def test_a_volume_outlives_its_task_and_the_agents_daemon(stand: Stand) -> None:
-    """Reserved, made and used by one call.  What was reserved is offered again with it."""
+    """One call reserves, creates and launches.  The reservations are offered with the volume."""
     session = finished(stand)
     next_with(session, KEPT)
     stand.restart(1)
     next_with(session, KEPT)
 
 
-def test_others_of_the_role_have_it_when_its_framework_is_gone(stand: Stand) -> None:
-    """They can destroy it and give back what was reserved; those of other roles never see it."""
+def test_after_teardown_a_volume_is_offered_only_within_its_role(stand: Stand) -> None:
+    """Another framework of the role can destroy the volume and unreserve the resources."""
     finished(stand).do(Teardown())
     everybody = subscribed(stand, role="")
     assert kept(everybody.offer()) == {}
@@ -113,7 +113,7 @@ def test_others_of_the_role_have_it_when_its_framework_is_gone(stand: Stand) -> 
     (volume,) = (one for one in offer.resources if volume_id(one))
     rest = tuple(one for one in offer.resources if claim_of(one) and not volume_id(one))
     left: tuple[Resource, ...] = (*rest, without_volume(volume))
-    # Not in the wrong order: a volume can't be given back before it is destroyed.
+    # A volume cannot be unreserved before it is destroyed.
     heir.do(DestroyVolumes(offer_ids=(offer.id,), volumes=(), reserved=(volume,)))
     offer = next_with(heir, KEPT)
     heir.do(DestroyVolumes(offer_ids=(offer.id,), volumes=(volume,), reserved=left))
@@ -121,14 +121,12 @@ def test_others_of_the_role_have_it_when_its_framework_is_gone(stand: Stand) -> 
     assert kept(heir.offer()) == {}
 
 
-def test_what_was_not_made_has_no_tasks(stand: Stand) -> None:
-    """Of a volume that is larger than its disk the task on it is refused; what was reserved before
-    that stays so."""
+def test_an_oversized_volume_fails_its_task_and_leaves_the_reservation(stand: Stand) -> None:
     session = subscribed(stand)
     offer = session.offer()
     task = on_volume(session, offer, size=1024.0)
     session.do(Launch(offer_ids=(offer.id,), tasks=(task,)))
-    # Only the real one has a word for each operation.
+    # Only the real Mesos reports the result of each operation.
     said = session.status("t1", TaskState.ERROR).message
     assert "refused to create" in said or "more than available" in said
     next_with(session, {"cpus": 0.1, "mem": 64.0, "disk": 512.0})

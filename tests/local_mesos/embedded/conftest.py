@@ -1,4 +1,4 @@
-"""Fixtures of the embedded Mesos' tests: one that runs for a whole module, one for one test."""
+"""Fixtures that run an embedded Mesos for a whole module or for a single test."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 from etcdmesos.local_mesos.embedded import EmbeddedMesos, running
 
-# Short, so that what waits for a time-out does not make the suite wait.
+# Short timeouts keep the tests that wait for them fast.
 QUICK: dict[str, Any] = {
     "master_port": 0,
     "agent_port": 0,
@@ -32,14 +32,14 @@ Start = Callable[..., EmbeddedMesos]
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedMesos]:
-    """One embedded Mesos with three agents that no test of the module breaks."""
+    """Run an embedded Mesos with three agents for the whole module.  Tests must not break it."""
     with running(tmp_path_factory.mktemp("shared"), agents=3, **QUICK) as mesos:
         yield mesos
 
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
-    """Start an embedded Mesos of this test's own; it is stopped afterwards."""
+    """Yield a function that starts an embedded Mesos.  Stop it afterwards, and check for leaks."""
     before = set(threading.enumerate())
     with ExitStack() as stack:
 
@@ -49,5 +49,9 @@ def start(tmp_path: Path) -> Iterator[Start]:
             )
 
         yield begin
-    left = [one for one in set(threading.enumerate()) - before if one.name.startswith("embedded")]
-    assert left == []
+    leaked = [
+        thread
+        for thread in set(threading.enumerate()) - before
+        if thread.name.startswith("embedded")
+    ]
+    assert leaked == []

@@ -1,4 +1,4 @@
-"""A scheduler for the tests: one subscription over a raw HTTP connection, events awaited."""
+"""A minimal scheduler for tests, which uses the raw HTTP API, and builders of its tasks."""
 
 from __future__ import annotations
 
@@ -27,27 +27,27 @@ WAIT_SECONDS = 60.0
 def request(
     address: str, method: str, path: str, body: bytes | None = None, **headers: str
 ) -> tuple[int, dict[str, str], bytes]:
-    """One request on a connection of its own: status, headers (lower case), body."""
+    """Send a request on a new connection, and return the status, lower-case headers and body."""
     connection = http.client.HTTPConnection(address, timeout=WAIT_SECONDS)
     try:
-        sent = {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request(method, path, body, sent)
-        answer = connection.getresponse()
-        heads = {name.lower(): value for name, value in answer.getheaders()}
-        return answer.status, heads, answer.read()
+        request_headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        connection.request(method, path, body, request_headers)
+        response = connection.getresponse()
+        response_headers = {name.lower(): value for name, value in response.getheaders()}
+        return response.status, response_headers, response.read()
     finally:
         connection.close()
 
 
 def get_json(address: str, path: str) -> Any:
-    """The JSON at a path."""
+    """GET `path`, assert that it succeeds, and return the parsed JSON."""
     status, _, body = request(address, "GET", path)
     assert status == 200, (path, status, body)
     return json.loads(body)
 
 
 def post_json(address: str, path: str, value: Any) -> tuple[int, bytes]:
-    """POST JSON: status and body."""
+    """POST `value` as JSON, and return the status and the body."""
     body = json.dumps(value).encode()
     status, _, answer = request(
         address, "POST", path, body, Content_Type="application/json", Accept="application/json"
@@ -56,7 +56,7 @@ def post_json(address: str, path: str, value: Any) -> tuple[int, bytes]:
 
 
 def control(mesos: Any, path: str, **body: Any) -> Json:
-    """A control call that must succeed."""
+    """Call the embedded Mesos' control API, assert that it succeeds, and return the result."""
     address = mesos.control.removeprefix("http://")
     status, answer = post_json(address, f"/control/{path}", body)
     assert status == 200, (path, status, answer)
@@ -65,7 +65,7 @@ def control(mesos: Any, path: str, **body: Any) -> Json:
 
 
 class Scheduler:
-    """Subscribes on entry; collects events in a thread; acknowledges updates unless told not to."""
+    """Subscribes on entry, collects events in a thread, and by default acknowledges updates."""
 
     def __init__(self, master: str, *, acknowledging: bool = True, **info: Any) -> None:
         self.master = master
@@ -102,7 +102,7 @@ class Scheduler:
         self.disconnect()
 
     def subscribe(self) -> None:
-        """Subscribe, again with the same id if there is one."""
+        """Subscribe, with the existing framework ID if there is one."""
         if self.stream_id:
             self.disconnect()
         self.ended = ""
@@ -116,35 +116,40 @@ class Scheduler:
         headers = {"Content-Type": "application/json", "Accept": "application/json"}
         self._connection.request("POST", "/api/v1/scheduler", json.dumps(call), headers)
         self._socket = self._connection.sock
-        answer = self._connection.getresponse()
-        if answer.status != 200:
-            refused = (answer.status, answer.read())
+        response = self._connection.getresponse()
+        if response.status != 200:
+            refused = (response.status, response.read())
             self._connection.close()
             raise AssertionError(refused)
-        self._answer = answer
-        self.stream_id = answer.headers["Mesos-Stream-Id"]
-        known = len(self.events)
-        self._thread = threading.Thread(target=self._read, args=(answer,), daemon=True)
+        self._response = response
+        self.stream_id = response.headers["Mesos-Stream-Id"]
+        event_count = len(self.events)
+        self._thread = threading.Thread(target=self._read_events, args=(response,), daemon=True)
         self._thread.start()
-        event = self.wait(lambda one: one["type"] in ("SUBSCRIBED", "ERROR"), since=known)
+        event = self.wait(
+            lambda received: received["type"] in ("SUBSCRIBED", "ERROR"), since=event_count
+        )
         if event["type"] == "SUBSCRIBED":
             self.framework_id = event["subscribed"]["framework_id"]["value"]
 
-    def _read(self, answer: http.client.HTTPResponse) -> None:
+    def _read_events(self, response: http.client.HTTPResponse) -> None:
         decoder = json_text.RecordIoDecoder()
         end = "last chunk"
         try:
-            while data := answer.read1(65536):
+            while data := response.read1(65536):
                 for record in decoder.feed(data):
-                    self._take(json.loads(record))
+                    self._handle_event(json.loads(record))
         except (OSError, http.client.HTTPException, ValueError, AttributeError) as error:
             end = f"EOF {type(error).__name__}"
         with self._changed:
             self.ended = end
             self._changed.notify_all()
 
-    def _take(self, event: Json) -> None:
-        """Acknowledged first: who has waited for an update may rely on it not to be sent again."""
+    def _handle_event(self, event: Json) -> None:
+        """Record an event.
+
+        Acknowledge an update first, so a waiting test will not see it resent.
+        """
         try:
             if event["type"] == "UPDATE" and self.acknowledging:
                 self.acknowledge(event["update"]["status"])
@@ -155,16 +160,16 @@ class Scheduler:
                 self._changed.notify_all()
 
     def disconnect(self) -> None:
-        """Close the stream without a word."""
+        """Close the event stream without sending a call."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(2)
         self._thread.join()
-        self._answer.close()
+        self._response.close()
         self._socket.close()
         self._connection.close()
 
     def call(self, kind: str, **body: Any) -> tuple[int, bytes]:
-        """A call on this subscription: status and text."""
+        """Send a call on this subscription, and return the status and the body."""
         call: Json = {"type": kind, "framework_id": {"value": self.framework_id}}
         if body:
             call[kind.lower()] = body
@@ -193,7 +198,7 @@ class Scheduler:
     def wait(
         self, matches: Callable[[Json], bool], since: int = 0, seconds: float = WAIT_SECONDS
     ) -> Json:
-        """The first event from index `since` on that matches."""
+        """Wait for the first matching event at index `since` or later, and return it."""
         position = since
         deadline = time.monotonic() + seconds
         with self._changed:
@@ -203,34 +208,34 @@ class Scheduler:
                     position += 1
                     if matches(event):
                         return event
-                left = deadline - time.monotonic()
-                if left <= 0 or (self.ended and position >= len(self.events)):
-                    kinds = [one["type"] for one in self.events[since:]]
+                remaining = deadline - time.monotonic()
+                if remaining <= 0 or (self.ended and position >= len(self.events)):
+                    kinds = [received["type"] for received in self.events[since:]]
                     failure = AssertionError if self.ended else TimedOut
                     raise failure(f"no such event; there were {kinds}, {self.ended}")
-                self._changed.wait(left)
+                self._changed.wait(remaining)
 
     def wait_end(self) -> str:
-        """How the stream ended."""
+        """Wait until the stream ends, and return how it ended."""
         with self._changed:
             assert self._changed.wait_for(lambda: self.ended, WAIT_SECONDS), "still open"
         return self.ended
 
     def offer(self, agent: str | None = None) -> Json:
-        """An offer nobody used yet, perhaps of a given host."""
+        """Wait for an offer that is neither used nor rescinded, from the host `agent` if set."""
 
-        def fresh(one: Json) -> Json | None:
+        def fresh(received: Json) -> Json | None:
             rescinded = {
                 e["rescind"]["offer_id"]["value"] for e in self.events if e["type"] == "RESCIND"
             }
-            for offer in one["offers"]["offers"] if one["type"] == "OFFERS" else []:
+            for offer in received["offers"]["offers"] if received["type"] == "OFFERS" else []:
                 used = offer["id"]["value"] in self._taken_offers | rescinded
                 if not used and agent in (None, offer["hostname"]):
-                    found: Json = offer
-                    return found
+                    unused: Json = offer
+                    return unused
             return None
 
-        event = self.wait(lambda one: fresh(one) is not None)
+        event = self.wait(lambda received: fresh(received) is not None)
         offer = fresh(event)
         assert offer is not None
         self._taken_offers.add(offer["id"]["value"])
@@ -242,47 +247,47 @@ class Scheduler:
         launch = {"type": "LAUNCH", "launch": {"task_infos": list(tasks)}}
         status, answer = self.call(
             "ACCEPT",
-            offer_ids=[one["id"] for one in offers],
+            offer_ids=[accepted["id"] for accepted in offers],
             operations=[launch],
             filters={"refuse_seconds": refuse},
         )
         assert status == 202, answer
 
     def update(self, task_id: str, state: str | None = None, since: int = 0) -> Json:
-        """The first update of a task, perhaps with a given state."""
+        """Wait for a task's first update, with `state` if that is set, and return its status."""
 
-        def matches(one: Json) -> bool:
-            if one["type"] != "UPDATE":
+        def matches(event: Json) -> bool:
+            if event["type"] != "UPDATE":
                 return False
-            status = one["update"]["status"]
-            known = status["task_id"]["value"] == task_id
-            return bool(known and state in (None, status["state"]))
+            status = event["update"]["status"]
+            same_task = status["task_id"]["value"] == task_id
+            return bool(same_task and state in (None, status["state"]))
 
         status: Json = self.wait(matches, since)["update"]["status"]
         return status
 
     def failure(self, executor_id: str) -> Json:
-        """The FAILURE of an executor."""
+        """Wait for an executor's FAILURE event, and return its content."""
 
-        def matches(one: Json) -> bool:
-            named = one.get("failure", {}).get("executor_id", {}).get("value")
-            return one["type"] == "FAILURE" and bool(named == executor_id)
+        def matches(event: Json) -> bool:
+            failed_id = event.get("failure", {}).get("executor_id", {}).get("value")
+            return event["type"] == "FAILURE" and bool(failed_id == executor_id)
 
         failure: Json = self.wait(matches)["failure"]
         return failure
 
     def types(self, since: int = 0) -> list[str]:
-        """The types of the events, in order."""
+        """Return the types of the events from index `since` on."""
         return [event["type"] for event in self.events[since:]]
 
 
 def scalar(name: str, value: float) -> Json:
-    """A scalar resource."""
+    """Build a scalar resource."""
     return {"name": name, "type": "SCALAR", "scalar": {"value": value}}
 
 
 def command_task(task_id: str, offer: Json, command: str, **more: Any) -> Json:
-    """A plain command task."""
+    """Build a task that runs a shell command."""
     return {
         "name": task_id,
         "task_id": {"value": task_id},
@@ -294,7 +299,7 @@ def command_task(task_id: str, offer: Json, command: str, **more: Any) -> Json:
 
 
 def executor_info(executor_id: str, mode: str = "", **more: Any) -> Json:
-    """The tiny executor, fetched from where it lies."""
+    """Build an ExecutorInfo that fetches tiny_executor.py and runs it in `mode`."""
     variables = [{"name": "TINY_MODE", "type": "VALUE", "value": mode}]
     uri = {"value": str(TINY_EXECUTOR), "executable": True, "extract": False}
     return {
@@ -313,7 +318,7 @@ def executor_info(executor_id: str, mode: str = "", **more: Any) -> Json:
 
 
 def custom_task(task_id: str, offer: Json, executor: Json, *steps: str, **more: Any) -> Json:
-    """A task of the tiny executor."""
+    """Build a task for which the tiny executor runs the script `steps`."""
     data = base64.b64encode(json.dumps({"steps": steps}).encode()).decode()
     task = command_task(task_id, offer, "", data=data, executor=executor, **more)
     del task["command"]

@@ -22,8 +22,8 @@ from tests.local_mesos.embedded.scheduler import Scheduler
 EU_1 = {"fault_domain": {"region": {"name": "eu"}, "zone": {"name": "eu-1"}}}
 
 
-def test_mesos_guesses_the_type() -> None:
-    """Numbers, ranges and sets are what looks like one; /state shows numbers as such."""
+def test_the_type_of_an_attribute_is_inferred_from_its_syntax() -> None:
+    """/state shows scalars as numbers, and all other types as text."""
     parsed = parse_attributes("rack:r1;level:2.5;ports:[1-2, 5-9];os:{a, b};odd:1-2")
     rendered = render_attributes(parsed)
     assert [one["type"] for one in rendered] == ["TEXT", "SCALAR", "RANGES", "SET", "TEXT"]
@@ -61,7 +61,7 @@ def test_mesos_guesses_the_type() -> None:
         ({"domains": ["eu/1", "/1"]}, "domain '/1' must be region/zone"),
     ],
 )
-def test_what_makes_no_sense_is_refused(options: dict[str, Any], said: str) -> None:
+def test_malformed_attributes_and_domains_are_refused(options: dict[str, Any], said: str) -> None:
     with pytest.raises(ValueError, match=said):
         Options(**options)
 
@@ -75,22 +75,22 @@ def get(mesos: EmbeddedMesos, path: str) -> Any:
 
 
 def offered(mesos: EmbeddedMesos, agents: int, *capabilities: str) -> dict[str, Offer]:
-    """What a framework with these capabilities is offered, by host."""
+    """Return the offers that a framework with these capabilities receives, by host."""
     found: dict[str, Offer] = {}
     wanted = [{"type": name} for name in capabilities]
     with Scheduler(mesos.master, capabilities=wanted, roles=None, role="*") as scheduler:
         while len(found) < agents:
             offer = Offer.from_json(scheduler.offer())
             found[offer.hostname] = offer
-        # Those of one allocation come together; no more would come later.
+        # All offers of one allocation arrive together, so there is no need to wait for more.
         for event in [one for one in scheduler.events if one["type"] == "OFFERS"]:
             for data in event["offers"]["offers"]:
                 found[data["hostname"]] = Offer.from_json(data)
     return found
 
 
-def test_offers_and_endpoints_show_them(tmp_path: Path) -> None:
-    """Agents take what is given several times in turn; %n is the agent's number."""
+def test_offers_and_endpoints_show_attributes_and_domains(tmp_path: Path) -> None:
+    """Repeated options are assigned to agents round-robin.  %n is the agent's number."""
     with running(
         tmp_path,
         master_port=0,
@@ -115,8 +115,7 @@ def test_offers_and_endpoints_show_them(tmp_path: Path) -> None:
             assert second["attributes"] == {"level": 7.0}
 
 
-def test_other_regions_are_for_frameworks_that_ask(tmp_path: Path) -> None:
-    """Agents outside the master's region are offered to REGION_AWARE frameworks only."""
+def test_remote_regions_are_offered_only_to_region_aware_frameworks(tmp_path: Path) -> None:
     with running(
         tmp_path, master_port=0, agent_port=0, agents=2, domains=["eu/1", "us/1"]
     ) as mesos:

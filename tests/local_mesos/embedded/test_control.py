@@ -36,7 +36,7 @@ Json = dict[str, Any]
 
 
 def launch(scheduler: Scheduler, task_id: str, *steps: str, mode: str = "", **more: Any) -> Json:
-    """A running task of an executor of its own; its offer."""
+    """Launch a task with its own executor, wait until it runs, and return the offer it used."""
     offer = scheduler.offer()
     info = executor_info(f"e-{task_id}", mode, **more)
     scheduler.accept(offer, custom_task(task_id, offer, info, "TASK_RUNNING", *steps), refuse=0)
@@ -45,14 +45,16 @@ def launch(scheduler: Scheduler, task_id: str, *steps: str, mode: str = "", **mo
 
 
 def states(scheduler: Scheduler, task_id: str, since: int) -> list[str]:
-    """The states told of a task."""
+    """Return the states in a task's updates, from event index `since` on."""
     told = [one["update"]["status"] for one in scheduler.events[since:] if one["type"] == "UPDATE"]
     return [one["state"] for one in told if one["task_id"]["value"] == task_id]
 
 
 @pytest.mark.parametrize(("how", "aware"), [("lose", True), ("pause", False)])
-def test_an_agent_that_is_not_heard(start: Start, how: str, aware: bool) -> None:
-    """RESCIND, TASK_UNREACHABLE (TASK_LOST), FAILURE; back again TASK_RUNNING and offers."""
+def test_a_silent_agent_is_reported_lost_and_its_task_returns_with_it(
+    start: Start, how: str, aware: bool
+) -> None:
+    """A framework without PARTITION_AWARE gets TASK_LOST instead of TASK_UNREACHABLE."""
     mesos = start()
     capabilities = [{"type": "MULTI_ROLE"}] + [{"type": "PARTITION_AWARE"}] * aware
     with Scheduler(mesos.master, capabilities=capabilities) as scheduler:
@@ -97,8 +99,7 @@ def quick_get(address: str) -> None:
         connection.close()
 
 
-def test_an_agent_that_dies_and_comes_back(start: Start) -> None:
-    """Executors live on and subscribe again; dead and silent ones are told of; tasks go on."""
+def test_a_restarted_agent_recovers_live_executors_and_reports_the_rest(start: Start) -> None:
     mesos = start(ping_timeouts_max=50, executor_shutdown_grace_period=2)
     with Scheduler(mesos.master) as scheduler:
         offer = scheduler.offer()
@@ -139,7 +140,7 @@ def test_an_agent_that_dies_and_comes_back(start: Start) -> None:
         failures = [one["failure"] for one in scheduler.events if one["type"] == "FAILURE"]
         assert [one["executor_id"]["value"] for one in failures] == ["e-norec"]
         assert scheduler.update("command", "TASK_FAILED", position)["message"].endswith("status 3")
-        # The one that came back takes further tasks; nothing was started twice.
+        # The executor that resubscribed accepts more tasks, and was not started twice.
         offer = scheduler.offer()
         scheduler.accept(offer, custom_task("more", offer, executor_info("e-rec"), "TASK_FINISHED"))
         scheduler.update("more", "TASK_FINISHED", position)
@@ -151,7 +152,7 @@ def test_an_agent_that_dies_and_comes_back(start: Start) -> None:
 
 
 def test_without_checkpoint_a_dead_agent_loses_its_tasks(start: Start) -> None:
-    """TASK_LOST at once, without uuid, in Mesos' words."""
+    """TASK_LOST is sent at once, with Mesos' message and without a UUID."""
     mesos = start()
     with Scheduler(mesos.master, checkpoint=False) as scheduler:
         launch(scheduler, "t")
@@ -165,8 +166,8 @@ def test_without_checkpoint_a_dead_agent_loses_its_tasks(start: Start) -> None:
         until(lambda: not alive(pid), "the end of the orphan")
 
 
-def test_a_machine_that_is_gone(start: Start) -> None:
-    """gone kills the agent and all it ran; after return the tasks are TASK_FAILED."""
+def test_losing_a_machine_kills_its_processes_and_fails_its_tasks(start: Start) -> None:
+    """TASK_FAILED is reported when the machine returns."""
     mesos = start(agents=2, ping_timeouts_max=50)
     with Scheduler(mesos.master) as scheduler:
         offer = launch(scheduler, "t", "child")
@@ -180,8 +181,8 @@ def test_a_machine_that_is_gone(start: Start) -> None:
         assert scheduler.update("t", "TASK_FAILED")["reason"] == "REASON_EXECUTOR_TERMINATED"
 
 
-def test_another_master_leads(start: Start) -> None:
-    """Streams end without the last chunk, 503 for a moment, the old framework id is taken."""
+def test_after_a_master_failover_the_framework_recovers_its_tasks(start: Start) -> None:
+    """The stream is cut, and the new master responds with 503 until it has recovered."""
     mesos = start(agents=2)
     with Scheduler(mesos.master) as scheduler:
         launch(scheduler, "t")
@@ -198,7 +199,7 @@ def test_another_master_leads(start: Start) -> None:
         until(lambda: subscribable(mesos, call), "the end of the recovery")
         scheduler.subscribe()
         scheduler.call("RECONCILE", tasks=[{"task_id": {"value": "t"}}])
-        for agent in mesos.agents:  # there would be a minute for that
+        for agent in mesos.agents:  # otherwise they would take up to a minute to re-register
             control(mesos, "agent/lose", agent=agent)
             control(mesos, "agent/return", agent=agent)
         scheduler.offer()
@@ -214,7 +215,7 @@ def test_another_master_leads(start: Start) -> None:
         scheduler.update("t", "TASK_KILLED", position)
 
 
-def test_the_next_master_knows_who_was_unreachable(start: Start) -> None:
+def test_a_new_master_remembers_unreachable_agents(start: Start) -> None:
     """The registry lists them: Master::_recover takes `registry.unreachable()` into
     `slaves.unreachable`, and `registry.slaves()` into `slaves.recovered`."""
     mesos = start(agents=2)
@@ -240,9 +241,9 @@ def test_the_next_master_knows_who_was_unreachable(start: Start) -> None:
         assert get_json(mesos.master, "/state")["unreachable_slaves"] == 0
 
 
-def test_what_a_returning_agent_does_not_name_is_forgotten(start: Start) -> None:
-    """Without a word: Master::__reregisterSlave drops all of an agent's `unreachableTasks` once it
-    is back ("All tasks from this agent are now reachable so clean them up")."""
+def test_tasks_that_a_returning_agent_does_not_list_are_forgotten(start: Start) -> None:
+    """No update is sent: Master::__reregisterSlave drops all of the agent's `unreachableTasks`
+    ("All tasks from this agent are now reachable so clean them up")."""
     mesos = start()
     with Scheduler(mesos.master, checkpoint=False) as scheduler:
         offer = launch(scheduler, "t")
@@ -268,7 +269,7 @@ def subscribable(mesos: EmbeddedMesos, call: Json) -> bool:
     return post_json(mesos.master, "/api/v1/scheduler", {**call, "subscribe": {}})[0] != 503
 
 
-def test_messages_get_lost_and_late(start: Start) -> None:
+def test_messages_can_be_dropped_or_delayed_and_offers_rescinded(start: Start) -> None:
     """A dropped update is sent again; delayed offers come later; rescinded ones are void."""
     mesos = start()
     control(mesos, "messages/drop", kind="StatusUpdate", direction="to_master", count=1)
@@ -303,10 +304,9 @@ BAD_CALLS: list[tuple[str, Any, str]] = [
 
 
 @pytest.mark.parametrize(("path", "body", "text"), BAD_CALLS)
-def test_bad_control_calls_are_one_line(
+def test_an_invalid_control_call_gets_400_with_a_one_line_error(
     shared: EmbeddedMesos, path: str, body: Any, text: str
 ) -> None:
-    """400 and one line that says what is wrong; nothing is broken by it."""
     address = shared.control.removeprefix("http://")
     status, answer = post_json(address, f"/control/{path}", body)
     assert status == 400
@@ -331,8 +331,7 @@ def test_bad_options_are_refused(tmp_path: Path, options: dict[str, Any], text: 
         pass
 
 
-def test_a_port_in_use_is_named_and_nothing_stays(tmp_path: Path) -> None:
-    """OSError names the address; ports and threads are free again after the failed start."""
+def test_a_start_on_a_busy_port_names_the_address_and_leaks_nothing(tmp_path: Path) -> None:
     before = set(threading.enumerate())
     port = free_port()
     with socket.socket() as taken:
@@ -349,8 +348,7 @@ def test_a_port_in_use_is_named_and_nothing_stays(tmp_path: Path) -> None:
     assert set(threading.enumerate()) <= before
 
 
-def test_stop_leaves_nothing(tmp_path: Path) -> None:
-    """Executors with children are gone, connections are refused, streams have ended."""
+def test_stopping_kills_all_executors_and_closes_all_ports(tmp_path: Path) -> None:
     with running(tmp_path, agents=1, **QUICK) as mesos:
         scheduler = Scheduler(mesos.master)
         scheduler.subscribe()
@@ -369,7 +367,7 @@ def test_stop_leaves_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("turns", range(5))
 def test_a_connection_ends_with_its_listener(turns: int) -> None:
-    """However far the event loop has got with accepting it."""
+    """This holds at every stage of accepting the connection."""
 
     async def meet() -> None:
         listener = Listener("127.0.0.1", 0, Endpoints("/"))

@@ -1,4 +1,4 @@
-"""The embedded Mesos' fetcher and its cache: what is asked of a server, and what is there after."""
+"""The requests that the embedded Mesos' caching fetcher sends, and the files that it writes."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ CONTENT = b"x" * 100_000
 
 
 class Server:
-    """Serves CONTENT under any path, and keeps what it was asked."""
+    """Serves CONTENT under any path, and records the method of each request."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
         self.says_size = True
         self.statuses: dict[str, int] = {}
-        """By method, if it is not to be 200."""
+        """The response status for each HTTP method.  The default is 200."""
         self.go_on = threading.Event()
         """A GET is answered once this is set."""
         self.go_on.set()
@@ -47,7 +47,7 @@ class Server:
                 self.do_GET()
 
             def log_message(self, *_: Any) -> None:
-                """Quiet."""
+                """Suppress the request log."""
 
         self._server = QuietServer(("127.0.0.1", 0), Handler)
         self.uri = f"http://127.0.0.1:{self._server.server_address[1]}/etcd"
@@ -86,10 +86,10 @@ def wanted(server: Server) -> list[dict[str, Any]]:
     return [{"value": server.uri, "cache": True, "executable": True}]
 
 
-def test_the_second_task_of_an_agent_asks_for_nothing(
+def test_later_tasks_get_a_cached_copy_without_a_request(
     fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path]
 ) -> None:
-    """It gets a copy of its own: what it does to that, the third does not see."""
+    """Each task has its own copy, so its changes do not affect the next task."""
     for name in ("first", "second", "third"):
         box = sandbox(name)
         fetcher.fetch(wanted(server), box).result(LIMIT)
@@ -99,10 +99,9 @@ def test_the_second_task_of_an_agent_asks_for_nothing(
     assert server.asked == ["HEAD", "GET"]
 
 
-def test_who_comes_meanwhile_waits_for_the_first(
+def test_concurrent_fetches_share_one_download(
     fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path]
 ) -> None:
-    """One download, however many want it."""
     server.go_on.clear()
     boxes = [sandbox(str(number)) for number in range(3)]
     fetched = [fetcher.fetch(wanted(server), box) for box in boxes]
@@ -113,10 +112,9 @@ def test_who_comes_meanwhile_waits_for_the_first(
 
 
 @pytest.mark.parametrize("broken", ["no size", "no HEAD"])
-def test_what_cannot_be_cached_is_fetched_all_the_same(
+def test_an_uncacheable_file_is_fetched_directly_into_each_sandbox(
     fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path], broken: str
 ) -> None:
-    """Straight into the sandbox, which says so; the next one asks again."""
     if broken == "no size":
         server.says_size = False
     else:
@@ -129,10 +127,9 @@ def test_what_cannot_be_cached_is_fetched_all_the_same(
     assert server.asked == ["HEAD", "GET"] * 2
 
 
-def test_what_is_not_there_fails(
+def test_a_missing_file_fails_the_fetch_and_the_failure_is_not_cached(
     fetcher: Fetcher, server: Server, sandbox: Callable[[str], Path]
 ) -> None:
-    """Through the cache and past it; the next task may find it again."""
     server.statuses = {"HEAD": 404, "GET": 404}
     with pytest.raises(FetchError, match="404"):
         fetcher.fetch(wanted(server), sandbox("first")).result(LIMIT)

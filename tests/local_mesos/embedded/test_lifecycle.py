@@ -1,4 +1,4 @@
-"""What only the embedded Mesos has to prove: its fetcher, command tasks, and its own end."""
+"""The embedded Mesos' fetcher, its command tasks, and the cleanup when its process dies."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Json = dict[str, Any]
 
 
 def alive(pid: int) -> bool:
-    """Is there such a process, and not only its remains?"""
+    """Return whether the process exists and is not a zombie."""
     try:
         return " Z " not in Path(f"/proc/{pid}/stat").read_text()
     except OSError:
@@ -41,20 +41,20 @@ def alive(pid: int) -> bool:
 
 
 def sandbox(mesos: EmbeddedMesos, executor_id: str) -> Path:
-    """The sandbox of the newest run of an executor."""
+    """Wait for the sandbox of an executor's latest run, and return its path."""
     pattern = f"agent*/slaves/*/frameworks/*/executors/{executor_id}/runs/latest"
-    found = until(lambda: list(mesos.work_dir.glob(pattern)), "a sandbox")
-    return Path(found[0])
+    paths = until(lambda: list(mesos.work_dir.glob(pattern)), "a sandbox")
+    return Path(paths[0])
 
 
 def log(mesos: EmbeddedMesos, executor_id: str) -> list[Json]:
-    """What the executor saw."""
+    """Return the entries of a tiny executor's events.log."""
     path = sandbox(mesos, executor_id) / "events.log"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
 
 
-def test_command_tasks(shared: EmbeddedMesos) -> None:
-    """They run by an executor that Mesos brings along."""
+def test_command_tasks_report_how_their_command_exited(shared: EmbeddedMesos) -> None:
+    """Mesos' built-in command executor runs them."""
     commands = {"good": "echo hello", "bad": "exit 3", "long": "sleep 1000"}
     words = {"good": "exited with status 0", "bad": "exited with status 3"}
     words["long"] = "terminated with signal Terminated"
@@ -75,7 +75,7 @@ def test_command_tasks(shared: EmbeddedMesos) -> None:
 
 
 class CountingServer:
-    """An HTTP server that counts what the fetcher asks."""
+    """An HTTP server that records the fetcher's requests."""
 
     def __init__(self, content: bytes) -> None:
         self.asked: list[tuple[str, str]] = []
@@ -94,7 +94,7 @@ class CountingServer:
             do_HEAD = do_GET  # noqa: N815
 
             def log_message(self, *args: Any) -> None:
-                """Quiet."""
+                """Suppress the request log."""
 
         self._server = QuietServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self._server.server_address[1]}"
@@ -109,7 +109,7 @@ class CountingServer:
 
 
 def test_the_fetcher_caches_extracts_and_renames(start: Start, tmp_path: Path) -> None:
-    """cache: HEAD and one GET for executors that start together; archives; output_file; modes."""
+    """Executors that start together share one HEAD and one GET for a cached file."""
     (tmp_path / "f.txt").write_text("inside")
     archive = tmp_path / "arc.tar.gz"
     subprocess.run(["tar", "-C", tmp_path, "-czf", archive, "f.txt"], check=True)
@@ -153,7 +153,7 @@ def browse(agent: str, path: Path) -> list[Json]:
     return found
 
 
-# One whose child left the session, and one of which no process kept its environment.
+# Processes that are hard to find: a child in its own session, and a tree with no environment.
 COMMANDS = {
     "own session": "setsid sleep 611 & sleep 612 & wait",
     "no environment": 'exec env -i /bin/sh -c "sleep 611 & sleep 612 & wait"',
@@ -192,7 +192,7 @@ def test_nothing_outlives_the_embedded_process(
 
 
 def marked(directory: Path) -> list[int]:
-    """Processes with a sandbox under this directory in their environment."""
+    """Return the IDs of the processes whose MESOS_SANDBOX is under `directory`."""
     found = []
     for entry in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""The rules of Mesos that stand alone: RecordIO, resources, update streams."""
+"""Unit tests of the embedded Mesos' RecordIO, resources and status update streams."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from etcdmesos.simulation.engine.clock import Clock
 Json = dict[str, Any]
 
 
-def test_recordio_survives_any_cut() -> None:
-    """However the bytes are cut, the same records come out, empty ones too."""
+def test_recordio_decodes_the_same_records_however_the_bytes_are_split() -> None:
     records = [b"", b"x", b"\n1\n", bytes(range(256)) * 20, b"12345"]
     stream = b"".join(json_text.encode(record) for record in records)
     chance = random.Random(7)
@@ -34,7 +33,7 @@ def test_recordio_survives_any_cut() -> None:
 
 
 def test_recordio_frames_as_mesos_does() -> None:
-    """`{"type":"HEARTBEAT"}` is 20 bytes and a newline is between."""
+    """A frame is the record's length, a newline and the record."""
     assert json_text.encode(b'{"type":"HEARTBEAT"}') == b'20\n{"type":"HEARTBEAT"}'
 
 
@@ -42,7 +41,7 @@ def test_recordio_frames_as_mesos_does() -> None:
     "garbage", [b"\n", b"x\n", b"-1\n", b"1 \nx", b"9" * 21, b"1.5\nx", b"9" * 13 + b"\n"]
 )
 def test_recordio_refuses_a_bad_length(garbage: bytes) -> None:
-    """What is no length raises ValueError at once, also before its newline."""
+    """An overlong length is refused even before its newline arrives."""
     with pytest.raises(ValueError, match="record"):
         json_text.RecordIoDecoder().feed(garbage)
 
@@ -51,8 +50,7 @@ def whole() -> Resources:
     return Resources({"cpus": 1000, "mem": 1024000}, {"ports": ((31000, 31099),)})
 
 
-def test_resources_come_and_go_exactly() -> None:
-    """Adding and taking away thousands of times leaves what was there."""
+def test_resource_arithmetic_has_no_rounding_errors() -> None:
     rest = whole()
     part = Resources({"cpus": 100, "mem": 32000}, {"ports": ((31005, 31006),)})
     for _ in range(1000):
@@ -64,7 +62,7 @@ def test_resources_come_and_go_exactly() -> None:
 
 
 def test_resources_print_as_mesos_does() -> None:
-    """As in TASK_ERROR, and as the short object of /state."""
+    """The formats are those of TASK_ERROR messages and of /state."""
     assert resources.describe(whole(), "*") == (
         "ports(allocated: *):[31000-31099]; cpus(allocated: *):1; mem(allocated: *):1024"
     )
@@ -72,16 +70,14 @@ def test_resources_print_as_mesos_does() -> None:
     assert resources.summary(left)["ports"] == "[31000-31004, 31007-31099]"
 
 
-def test_resources_with_a_reservation_are_others() -> None:
-    """cpus of a role are not cpus of everybody."""
+def test_unreserved_resources_do_not_contain_reserved_ones() -> None:
     reserved = [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.5}, "role": "r"}]
     assert not whole().contains(resources.parse(reserved))
     with pytest.raises(ValueError, match="SET"):
         resources.parse([{"name": "zone", "type": "SET"}])
 
 
-def test_crumbs_are_not_offered() -> None:
-    """Neither disk nor ports alone are worth an offer."""
+def test_disk_and_ports_alone_are_not_offered() -> None:
     assert offers.allocatable(whole())
     assert not offers.allocatable(Resources({"disk": 10**9}, {"ports": ((1, 9),)}))
 
@@ -91,8 +87,7 @@ def status(uuid: str, state: str = "TASK_RUNNING") -> Json:
 
 
 def test_an_update_stream_sends_one_at_a_time() -> None:
-    """The second waits for the acknowledgement of the first, which is repeated ever less often; the
-    newest state is told with each."""
+    """The first update is resent with backoff and the latest state until it is acknowledged."""
     clock, sent = Clock(), []
 
     def send(said: StatusUpdate) -> None:

@@ -45,6 +45,7 @@ def post(call: Json) -> tuple[http.client.HTTPConnection, http.client.HTTPRespon
 
 
 def send_forever() -> None:
+    """Send the queued calls in order, and retry each while the agent is down or recovering."""
     while True:
         call = SENDING.get()
         while True:
@@ -61,21 +62,22 @@ def send_forever() -> None:
 
 
 def update(task_id: str, state: str, message: str | None = None) -> None:
+    """Queue a status update, and remember it until it is acknowledged."""
     raw = bytearray(uuid.uuid4().bytes)
     if MODE == "uuid8":
         raw[6] = raw[6] & 0x0F | 0x80
-    number = base64.b64encode(raw).decode()
+    update_uuid = base64.b64encode(raw).decode()
     status: Json = {
         "task_id": {"value": task_id},
         "state": state,
-        "uuid": number,
+        "uuid": update_uuid,
         "source": "SOURCE_EXECUTOR",
         "timestamp": time.time(),
         "executor_id": WHO["executor_id"],
     }
     if message:
         status["message"] = message
-    UNACKNOWLEDGED[number] = status
+    UNACKNOWLEDGED[update_uuid] = status
     SENDING.put({"type": "UPDATE", "update": {"status": status}})
 
 
@@ -85,15 +87,16 @@ def say(text: str) -> None:
 
 
 def run(task: Json) -> None:
+    """Run the steps in the task's data."""
     task_id = task["task_id"]["value"]
     for step in json.loads(base64.b64decode(task.get("data", "e30=")) or "{}").get("steps", []):
-        name, _, rest = step.partition(":")
+        name, _, argument = step.partition(":")
         if name.startswith("TASK_"):
             update(task_id, name)
         elif name == "sleep":
-            time.sleep(float(rest))
+            time.sleep(float(argument))
         elif name == "message":
-            say(rest)
+            say(argument)
         elif name == "environment":
             say(json.dumps({**os.environ, "working directory": os.getcwd()}))
         elif name == "child":
@@ -102,11 +105,11 @@ def run(task: Json) -> None:
         elif name == "exit":
             while UNACKNOWLEDGED:
                 time.sleep(0.005)
-            os._exit(int(rest))
+            os._exit(int(argument))
         elif name == "signal":
             while UNACKNOWLEDGED:
                 time.sleep(0.005)
-            os.kill(os.getpid(), int(rest))
+            os.kill(os.getpid(), int(argument))
 
 
 def take(event: Json) -> None:
@@ -127,6 +130,7 @@ def take(event: Json) -> None:
 
 
 def listen() -> None:
+    """Subscribe, and handle events until the stream ends."""
     tasks = [] if MODE == "forgets" else list(TASKS.values())
     updates = [{"status": status} for status in UNACKNOWLEDGED.values()]
     body = {"unacknowledged_tasks": tasks, "unacknowledged_updates": updates}
