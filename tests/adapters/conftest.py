@@ -9,5 +9,5 @@ from etcdmesos.adapters.backups.targets import calls
 
 @pytest.fixture
 def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Requests to a backup target are retried without pauses."""
+    """Retry requests to a backup target without pauses."""
     monkeypatch.setattr(calls, "PAUSES", (0.0,) * len(calls.PAUSES))

@@ -1,4 +1,4 @@
-"""Moments as people type them, on a machine in Berlin."""
+"""Parsing points in time as people type them, in Berlin's time zone."""
 
 from __future__ import annotations
 
@@ -64,25 +64,25 @@ def in_berlin() -> Iterator[None]:
         ("14:02Z", "2026-12-23T14:02:00Z"),
     ],
 )
-def test_times(text: str, utc: str) -> None:
+def test_each_time_format_parses_to_the_right_utc_time(text: str, utc: str) -> None:
     typed = parse_moment(text, now=NOW)
     assert typed.moment == Moment(time=unix(utc))
     assert utc in typed.meaning
     assert parse_moment(typed.exact, now=NOW + 1e6).moment == typed.moment
 
 
-def test_the_assumed_zone_is_that_of_the_day() -> None:
+def test_the_assumed_offset_follows_daylight_saving_on_that_date() -> None:
     assert "CET, +01:00" in parse_moment("14:02", now=NOW).meaning
     assert "CEST, +02:00" in parse_moment("2026-07-01 14:02", now=NOW).meaning
 
 
-def test_revisions_and_the_end() -> None:
+def test_a_number_parses_as_a_revision_and_end_as_the_end() -> None:
     assert parse_moment("1402").moment == Moment(revision=1402)
     assert parse_moment("end").moment == END
     assert [parse_moment(text).exact for text in ("1402", "END")] == ["1402", "end"]
 
 
-def test_the_ends_of_a_period_may_be_durations_and_dates() -> None:
+def test_range_bounds_may_be_durations_and_dates() -> None:
     assert (
         parse_range_bound("1h", now=NOW).moment
         == parse_range_bound("-1h", now=NOW).moment
@@ -120,12 +120,12 @@ def test_the_ends_of_a_period_may_be_durations_and_dates() -> None:
     ],
     ids=lambda text: text[:24],
 )
-def test_refusals(text: str, said: str) -> None:
+def test_an_invalid_moment_is_rejected_with_a_reason(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         parse_moment(text, now=NOW)
 
 
-def test_a_bare_time_is_unclear_only_after_the_clocks_were_changed() -> None:
+def test_a_bare_time_is_ambiguous_only_in_the_hour_of_a_clock_change() -> None:
     with pytest.raises(ClockChange):
         parse_moment("02:30", now=unix("2026-10-25T12:00:00Z"))
     noon = parse_moment("12:00", now=unix("2026-10-25T08:00:00Z"))

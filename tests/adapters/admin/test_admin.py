@@ -1,5 +1,7 @@
-"""What the admin interface refuses, and how it asks the core; what it shows is
-`tests/cluster/test_report.py`'s."""
+"""How the admin interface validates requests and passes them to the core.
+
+`tests/cluster/test_report.py` tests the content of its reports.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ from tests.support.admin_stand import HOLDER, TOKEN, TOKENS, Scheduler, schedule
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
 OURS = json.dumps({"cluster": "c"})
 ANSWERED_AT_ONCE = 40
-"""Threads that starlette has for answers."""
+"""The size of starlette's thread pool for request handlers."""
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +47,7 @@ def leader() -> Iterator[Scheduler]:
 
 @contextmanager
 def serving(app: Starlette) -> Iterator[Scheduler]:
-    """The interface alone: nobody takes in what is posted."""
+    """Serve only the admin interface, without a core to handle posted events."""
     server = HttpServer(app, "127.0.0.1", 0)
     server.start()
     with closing(server):
@@ -53,16 +55,15 @@ def serving(app: Starlette) -> Iterator[Scheduler]:
 
 
 @pytest.mark.parametrize("path", [*EVENT_TYPE_BY_PATH, "/reseed", "/stats", "/"])
-def test_a_standby_changes_nothing_and_names_the_holder(path: str) -> None:
-    """409, so that a tool knows whom to ask instead; also without the token."""
+def test_a_standby_rejects_posts_with_409_and_names_the_active_scheduler(path: str) -> None:
+    """A tool can then retry at the active scheduler.  This also holds without a token."""
     with scheduler(standby=True) as standby:
         for headers in ({}, BEARER):
             status, said = standby.asked("POST", path, OURS, headers)
             assert (status, said.count(HOLDER)) == (409, 1)
 
 
-def test_a_standby_answers_what_it_is_asked() -> None:
-    """It is alive, says what it is, and does not claim to know how the cluster is."""
+def test_a_standby_is_live_and_reports_its_role_but_not_cluster_health() -> None:
     with scheduler(standby=True) as standby:
         assert standby.asked("GET", "/livez")[0] == 200
         status, body = standby.asked("GET", "/stats")
@@ -72,8 +73,7 @@ def test_a_standby_answers_what_it_is_asked() -> None:
         assert line.startswith("not known to this scheduler: standing by: node-2")
 
 
-def test_who_looks_whether_it_lives_waits_for_nobody() -> None:
-    """However many others wait for an answer that takes long."""
+def test_livez_responds_while_all_handler_threads_are_busy() -> None:
     model, go_on, asked = make.CONTROLLER.start(make.settings()), threading.Event(), Semaphore(0)
 
     def snapshot() -> tuple[Model, float]:
@@ -92,8 +92,8 @@ def test_who_looks_whether_it_lives_waits_for_nobody() -> None:
             go_on.set()
 
 
-def test_a_supervisor_learns_that_a_scheduler_is_stuck() -> None:
-    """It answers still, as others do that."""
+def test_livez_fails_when_the_scheduler_is_stuck() -> None:
+    """The admin port still responds, because it has its own threads."""
     model, busy = make.CONTROLLER.start(make.settings()), [59.0]
     operator = Operator(lambda _: None)
     app = admin_app(
@@ -108,8 +108,8 @@ def test_a_supervisor_learns_that_a_scheduler_is_stuck() -> None:
         )
 
 
-def test_a_file_that_is_restored_may_be_called_anything() -> None:
-    """Its name is a few bytes, in Latin-1 for example; everything that tells of it answers."""
+def test_endpoints_tolerate_a_restore_path_that_is_not_utf8() -> None:
+    """A file name is arbitrary bytes, for example in Latin-1."""
     path = b"/srv/caf\xe9.db".decode("utf-8", "surrogateescape")
     told = CompletedRestore(
         generation=2,
@@ -151,28 +151,26 @@ def test_a_file_that_is_restored_may_be_called_anything() -> None:
         assert "/srv/caf\ufffd.db is bad" in here.asked("GET", "/healthz")[1]
 
 
-def test_lines_are_for_terminals() -> None:
-    """What curl shows there is not obeyed."""
+def test_responses_escape_terminal_control_characters() -> None:
+    """Otherwise a terminal would execute them in curl's output."""
     said = "no leader\x1b[2K\x9b1A\u202e"
     assert Text(f"{said}\n").body == rb"no leader\x1b[2K\x9b1A\u202e" + b"\n"
     assert Json({"caf\xe9": said}).body.decode().isprintable()
     assert json.loads(Json({"caf\xe9": said}).body) == {"caf\xe9": said}
 
 
-def test_what_is_not_offered_cannot_be_changed(leader: Scheduler) -> None:
-    """405 for whatever is only to be read, with the token, too."""
+def test_read_only_paths_reject_writes_with_405_despite_a_token(leader: Scheduler) -> None:
     assert leader.asked("POST", "/stats", OURS, BEARER)[0] == 405
     assert leader.asked("DELETE", "/", "", BEARER)[0] == 405
 
 
 @pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
-def test_a_get_asks_for_nothing(leader: Scheduler, path: str) -> None:
-    """Not even with the token and a body."""
+def test_command_paths_reject_get_with_405_despite_a_token(leader: Scheduler, path: str) -> None:
     assert leader.asked("GET", path, OURS, BEARER)[0] == 405
 
 
 def test_a_dry_run_needs_no_token_and_says_why_nothing_would_be_done(leader: Scheduler) -> None:
-    """The calculation as JSON, and as lines for people."""
+    """The result has fields for programs and lines for people."""
     status, body = leader.asked("GET", "/reseed/dry-run?member=etcd-1")
     told = json.loads(body)
     assert status == 200
@@ -196,10 +194,10 @@ def test_a_dry_run_needs_no_token_and_says_why_nothing_would_be_done(leader: Sch
         "Bearer \xe9",
     ],
 )
-def test_nobody_without_the_token_asks_for_anything(
+def test_a_command_without_a_valid_token_gets_401(
     leader: Scheduler, path: str, shown: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """401 and one line; the token is in no answer and in no log."""
+    """The error is one line, and neither it nor the log contains the token."""
     with caplog.at_level(logging.DEBUG):
         headers = {"Authorization": shown} if shown else {}
         status, said = leader.asked("POST", path, OURS, headers)
@@ -208,8 +206,8 @@ def test_nobody_without_the_token_asks_for_anything(
     assert not leader.runtime.model.record.uninstalling
 
 
-def test_each_order_is_told_with_the_name_of_the_token(leader: Scheduler) -> None:
-    """Which may be shown with its name, as it stands in the file."""
+def test_each_command_is_recorded_with_the_name_of_its_token(leader: Scheduler) -> None:
+    """The client may send `name:token`, as in the token file."""
     for name, shown in (("bob", TOKENS["bob"]), ("bob", f"bob:{TOKENS['bob']}"), ("alice", TOKEN)):
         leader.asked("POST", "/backup", "", {"Authorization": f"Bearer {shown}"})
         events = json.loads(leader.asked("GET", "/v1/events")[1])["events"]
@@ -219,8 +217,8 @@ def test_each_order_is_told_with_the_name_of_the_token(leader: Scheduler) -> Non
 
 
 @pytest.mark.parametrize("shown", ["", "Bearer", "Bearer "])
-def test_without_a_token_of_its_own_it_is_told_how_to_set_one(shown: str) -> None:
-    """403 for everybody: an empty token is no token."""
+def test_without_configured_tokens_commands_get_403_naming_the_flag(shown: str) -> None:
+    """An empty token is not accepted either."""
     with scheduler(tokens={}) as running:
         status, said = running.asked("POST", "/uninstall", OURS, {"Authorization": shown})
         assert (status, said.count("-admin-token-file")) == (403, 1)
@@ -239,29 +237,29 @@ def test_without_a_token_of_its_own_it_is_told_how_to_set_one(shown: str) -> Non
         ('{"cluster": "c", "force\\n": true}', "is unknown"),
     ],
 )
-def test_what_does_not_fit_is_refused_in_one_line(leader: Scheduler, body: str, says: str) -> None:
-    """400, and what is wrong with it."""
+def test_an_invalid_body_gets_400_with_a_one_line_reason(
+    leader: Scheduler, body: str, says: str
+) -> None:
     status, said = leader.asked("POST", "/uninstall", body, BEARER)
     assert (status, says in said, said.count("\n")) == (400, True, 1)
 
 
 @pytest.mark.parametrize("names", ['"etcd-1"', "[1]", '{"a": 1}', "null"])
-def test_names_are_a_list_of_strings(leader: Scheduler, names: str) -> None:
-    """400 for whatever else; a list that names nobody is refused by the scheduler."""
+def test_declare_dead_requires_a_nonempty_list_of_strings(leader: Scheduler, names: str) -> None:
     status, said = leader.asked("POST", "/declare-dead", f'{{"members": {names}}}', BEARER)
     assert (status, said) == (400, "'members' must be a list of strings\n")
     status, said = leader.asked("POST", "/declare-dead", '{"members": []}', BEARER)
     assert (status, said) == (409, "name the members that are dead\n")
 
 
-def test_a_body_without_end_is_cut(leader: Scheduler) -> None:
-    """413 instead of memory."""
+def test_an_oversized_body_gets_413(leader: Scheduler) -> None:
     status, _said = leader.asked("POST", "/uninstall", " " * (MAX_BODY_BYTES + 1), BEARER)
     assert status == 413
 
 
-def test_the_core_refuses_or_accepts(caplog: pytest.LogCaptureFixture) -> None:
-    """409 or 202 with what it says; both are logged, with what was asked for and by whom."""
+def test_the_cores_decision_is_returned_as_409_or_202_and_logged(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     with scheduler() as running, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
         another = json.dumps({"cluster": "another"})
         assert running.asked("POST", "/uninstall", another, BEARER) == (
@@ -290,8 +288,7 @@ def test_a_password_in_the_address_of_a_backup_is_not_logged(
     assert "s3cr3t" not in said + "".join(logged)
 
 
-def test_at_the_end_nobody_is_kept_waiting() -> None:
-    """Who asked, and who asks then, hears that the scheduler ends."""
+def test_shutdown_refuses_pending_and_new_requests() -> None:
     heard: list[Event] = []
 
     def post(event: Event) -> None:
@@ -305,24 +302,23 @@ def test_at_the_end_nobody_is_kept_waiting() -> None:
     assert heard == [UninstallAsked(number=1, cluster="c")]
 
 
-def test_an_answer_that_nobody_waits_for_is_no_failure() -> None:
-    """As with every command, the core hears that it is done."""
+def test_an_answer_without_a_waiting_request_still_completes() -> None:
     heard: list[Event] = []
     answer = AnswerOperator(number=7, accepted=True, text="x")
     Operator(heard.append).submit(answer)
     assert heard == [CommandDone(command=answer)]
 
 
-def test_what_does_not_fit_never_reaches_the_core() -> None:
-    """Not even a number of somebody else's."""
+def test_invalid_arguments_never_reach_the_core() -> None:
+    """A client must not choose the request number, which could belong to another request."""
     heard: list[Event] = []
     with pytest.raises(BadUsage):
         Operator(heard.append).ask(UninstallAsked, {"cluster": "c", "number": 2})
     assert heard == []
 
 
-def test_events_are_told_from_where_one_stopped_reading() -> None:
-    """Oldest first; a standby has its own."""
+def test_events_after_an_id_are_returned_oldest_first() -> None:
+    """A standby has its own events."""
     with scheduler(standby=True) as standby:
         told = json.loads(standby.asked("GET", "/events")[1])
         holder = next(entry for entry in told if entry["kind"] == "leadership")
@@ -332,12 +328,12 @@ def test_events_are_told_from_where_one_stopped_reading() -> None:
 
 
 @pytest.mark.parametrize("after", ["-1", "x", "%0a", "1" * 30, "٣"])
-def test_a_bad_id_of_an_event_is_refused_in_one_line(leader: Scheduler, after: str) -> None:
+def test_an_invalid_event_id_gets_a_one_line_400(leader: Scheduler, after: str) -> None:
     status, said = leader.asked("GET", f"/events?after={quote(after, safe='%')}")
     assert (status, said.count("\n")) == (400, 1)
 
 
-def test_prometheus_is_answered_in_the_format_it_asks_for(leader: Scheduler) -> None:
+def test_the_metrics_format_follows_the_accept_header(leader: Scheduler) -> None:
     assert 'etcd_mesos_role{role="leader"} 1.0' in leader.asked("GET", "/metrics")[1]
     openmetrics = {"Accept": "application/openmetrics-text; version=1.0.0"}
     assert leader.asked("GET", "/metrics", "", openmetrics)[1].endswith("# EOF\n")

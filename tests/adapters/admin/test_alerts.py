@@ -1,4 +1,4 @@
-"""The rules for Prometheus that docs/ offers, against what /metrics gives."""
+"""The Prometheus rules and Grafana dashboard in docs/ match the exported metrics."""
 
 from __future__ import annotations
 
@@ -55,8 +55,7 @@ WENT_THROUGH_EVERYTHING = evolve(
 )
 
 
-def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
-    """Somebody is woken by it."""
+def test_every_alert_has_a_severity_an_action_and_a_grouping_by_job() -> None:
     for rule in RULES:
         assert rule["labels"]["severity"] in ("page", "ticket")
         assert rule["annotations"].keys() == {"summary", "action", "runbook_url"}
@@ -64,8 +63,8 @@ def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
         assert ("by (job, instance)" if about_one_proxy else "by (job)") in rule["expr"]
 
 
-def test_members_without_an_answer_are_no_scheduler() -> None:
-    """Whose job is called like that of the scheduler, by docs/guide/monitoring.md."""
+def test_the_leaders_rule_matches_only_the_scheduler_job() -> None:
+    """In docs/guide/monitoring.md the other jobs have names similar to the scheduler's."""
     schedulers, *jobs = re.findall(r"job_name: (\S+)", (DOCS / "guide/monitoring.md").read_text())
     [rule] = [rule for rule in ALL_RULES if rule.get("record") == "job:etcd_mesos_role:leaders"]
     [like, unlike] = re.findall(r'job[=!]~"([^"]+)"', rule["expr"])
@@ -75,8 +74,8 @@ def test_members_without_an_answer_are_no_scheduler() -> None:
     assert not re.fullmatch(unlike, schedulers)
 
 
-def test_every_panel_of_the_dashboard_asks_for_what_is_there(tmp_path: Path) -> None:
-    """Of schedulers and of a real etcd: a panel on a name that nobody exports stays empty."""
+def test_every_grafana_panel_queries_exported_metrics(tmp_path: Path) -> None:
+    """A panel stays empty if neither the scheduler nor etcd exports its metric."""
     panels = json.loads((DOCS / "grafana.json").read_text())["panels"]
     asked = " ".join(target["expr"] for panel in panels for target in panel.get("targets", ()))
     ours = {sample.partition(",")[0] for sample in scraped(WENT_THROUGH_EVERYTHING)}
@@ -86,4 +85,5 @@ def test_every_panel_of_the_dashboard_asks_for_what_is_there(tmp_path: Path) -> 
             theirs = set(re.findall(r"^(\w+)", answer.body(1 << 24).decode(), re.M))
     names = set(re.findall(r"\betcd_\w+", asked))
     assert len(names) > 10
-    assert names - ours - theirs == {"etcd_mesos_member_db_bytes"}  # of members that were probed
+    # Exists only after a probe.
+    assert names - ours - theirs == {"etcd_mesos_member_db_bytes"}

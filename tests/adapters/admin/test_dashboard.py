@@ -65,12 +65,13 @@ class Page:
         self.server = HttpServer(app, "127.0.0.1", 0)
 
     def tell(self, story):
+        """Play `story` and serve the resulting state."""
         stage = Stage()
         stage.play(story)
         self.now = stage.model, stage.now
 
     def move_to_the_present(self):
-        """Stories take place in 1970, but the page uses the server's clock."""
+        """Shift the story from 1970 to now, because the page uses the server's clock."""
         model, now = self.now
         settings = evolve(model.settings, wall_clock=time.time() - now)
         self.now = evolve(model, settings=settings), now
@@ -81,6 +82,7 @@ class Page:
         self.events.add(entry, 0.0, self.began - timedelta(seconds=seconds))
 
     def became(self, seconds, state, noticed_after=0, **about):
+        """Add a change of availability that took place that many seconds ago."""
         since = (self.began - timedelta(seconds=seconds)).isoformat()
         self.happened(
             seconds - noticed_after, "availability", state, state=state, since=since, **about
@@ -112,7 +114,7 @@ def served(story, logs=None):
 
 @contextmanager
 def opened(window, story, logs=None, prepare=lambda _: None, **look):
-    """Opens the page for that story, and leaves it before its server stops."""
+    """Open the page for `story`, and leave it before its server stops."""
     with served(story, logs) as shown:
         prepare(shown)
         window.open("about:blank")
@@ -129,7 +131,7 @@ def window(tmp_path_factory):
         yield found
 
 
-def test_its_files_are_served_and_nothing_else():
+def test_only_the_dashboards_own_assets_are_served():
     """The page needs no other host."""
     with served("given healthy") as shown:
         status, html = shown.get("/")
@@ -140,8 +142,8 @@ def test_its_files_are_served_and_nothing_else():
             assert shown.get(f"/dashboard/{name}")[0] == 404, name
 
 
-def test_it_tells_the_most_important_without_scripts():
-    """For example in a terminal.  Text from events is escaped."""
+def test_the_page_shows_the_essential_status_without_javascript():
+    """This helps in a terminal browser.  Text from events is escaped."""
     stats = report.stats(*Page("given healthy\nfailed etcd-2").now)
     text = "</noscript><script>alert(1)</script>"
     told = {"time": "2026-12-21T03:00:00.000+00:00", "kind": "end", "text": text}
@@ -176,7 +178,7 @@ def test_it_tells_the_most_important_without_scripts():
         (f"{UNASKED}\nrunning etcd-1", "unknown", "Cannot test writes"),
     ],
 )
-def test_a_glance_tells_how_urgent_it_is(window, story, urgency, says):
+def test_the_page_shows_the_urgency_and_summary_of_each_state(window, story, urgency, says):
     """The colour follows the verdict, so planned work is green."""
     with opened(window, story):
         assert window.wait("document.documentElement.dataset.state") == urgency
@@ -185,7 +187,7 @@ def test_a_glance_tells_how_urgent_it_is(window, story, urgency, says):
 
 
 @needs_browser
-def test_it_follows_without_being_loaded_again(window):
+def test_the_page_updates_without_a_reload(window):
     """If the scheduler stops answering, the page keeps the last status and shows its age."""
     with served("given healthy") as shown:
         window.open(shown.url)
@@ -203,7 +205,7 @@ def test_it_follows_without_being_loaded_again(window):
 
 
 @needs_browser
-def test_it_counts_down_to_the_next_step(window):
+def test_the_page_counts_down_to_the_next_step(window):
     with opened(window, NO_QUORUM, prepare=Page.move_to_the_present):
         countdown = "document.querySelector('.countdown')?.innerText"
         first = window.wait(countdown)
@@ -246,8 +248,7 @@ def test_standbys_are_listed_and_weaker_settings_can_be_accepted(window):
 
 
 def outage(shown):
-    """325 s without writes, noticed after 85 s.  There were 40 writes per second before it, and 12
-    after it."""
+    """Add an outage of 325 s, noticed after 85 s, with 40 writes per second before and 12 after."""
     shown.became(540, "healthy")
     shown.happened(540, "leader", "etcd-1 is the leader", member="etcd-1")
     shown.happened(440, "leader", "there is no leader", member="")
@@ -268,7 +269,7 @@ def outage(shown):
 
 
 def bars(window, lane):
-    """(name, duration) of each bar in a lane of the timeline, from left to right."""
+    """Return the name and duration of each bar in a timeline lane, from left to right."""
     window.wait("document.querySelector(arguments[0])", f".lane.{lane} text")
     script = """return [...document.querySelectorAll(arguments[0])]
         .sort((a, b) => a.getBBox().x - b.getBBox().x).map((x) => x.getAttribute("aria-label"))"""
@@ -406,7 +407,7 @@ panic: out of memory
 
 @contextmanager
 def log_viewer(window, content, guarded=False):
-    """The viewer for etcd-1, whose agent has this content in every file."""
+    """Open the log viewer for etcd-1, whose agent has `content` in every file."""
     agent = Page("given healthy").now[0].record.members[0].tasks[-1].agent_id
     with mesos(content, agent=agent) as sandboxes:
         with opened(window, "given healthy", MemberLogs(sandboxes, guarded)):
@@ -482,7 +483,7 @@ OVERFLOWING = """return [...document.querySelectorAll("section, .graph, #tiles >
 @needs_browser
 @pytest.mark.parametrize("width", [320, 390, 1100, 1440])
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_it_fits(window, tmp_path, width, scheme):
+def test_the_page_fits_the_window_without_overflow(window, tmp_path, width, scheme):
     """Long words wrap, and HTML in an event is shown as text."""
     story = "given-logged\nfailed etcd-2"
     with opened(window, story, prepare=outage, width=width, scheme=scheme) as shown:
@@ -499,7 +500,7 @@ def test_it_fits(window, tmp_path, width, scheme):
 
 
 @needs_browser
-def test_a_standby_shows_the_leaders_picture(window):
+def test_a_standby_shows_the_active_schedulers_status(window):
     """It also links to the active scheduler, where changes are made."""
     with served("given healthy\nfailed etcd-2") as leader:
         outage(leader)
@@ -518,7 +519,7 @@ def test_a_standby_shows_the_leaders_picture(window):
 
 
 @needs_browser
-def test_a_standby_whose_leader_is_silent_claims_nothing(window):
+def test_a_standby_shows_unknown_if_the_active_scheduler_is_unreachable(window):
     """It knows only which scheduler is active."""
     holder = f"node-2, process 7, admin 127.0.0.1:{free_port()}"
     with scheduler(standby=True, holder=holder) as standby:
@@ -554,7 +555,7 @@ def test_commands_that_can_lose_data_need_a_confirmation(window):
 
 
 @needs_browser
-def test_it_asks_for_the_token_once(window):
+def test_the_page_asks_for_the_token_only_once(window):
     """A wrong token is rejected.  After a valid one, the page shows the operator's name."""
     with scheduler() as running:
         window.open(f"http://{running.address}/")
@@ -594,7 +595,7 @@ def test_each_member_has_a_menu_of_commands(window):
 
 
 @needs_browser
-def test_a_member_that_has_yet_to_be_started_outside_is_shown(window):
+def test_an_external_member_that_has_not_started_is_listed(window):
     """It has no address yet.  The next external member is typed, not chosen from a list."""
     with opened(window, "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"):
         window.wait("document.querySelectorAll('#members tbody tr').length === 4")

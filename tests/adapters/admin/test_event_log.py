@@ -1,4 +1,4 @@
-"""What GET /events remembers, and what it leaves out."""
+"""How the event log behind GET /events merges repeated events and evicts old ones."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ def counted(events: EventLog) -> list[tuple[str, int]]:
     return [(entry.event.text, entry.count) for entry in events.after(0)]
 
 
-def test_what_is_down_for_hours_does_not_push_out_how_it_began() -> None:
-    """Tried again every few seconds, it is logged every ten minutes, and counted each time."""
+def test_a_repeated_failure_is_counted_and_logged_only_periodically() -> None:
+    """Otherwise hours of retries would evict the events that show how the outage began."""
     events = EventLog()
     noted = [
         events.add(DOWN, now)
@@ -31,8 +31,8 @@ def test_what_is_down_for_hours_does_not_push_out_how_it_began() -> None:
     assert events.counts()[HistoryKind.MASTER] == 5
 
 
-def test_what_came_in_between_makes_it_news_again() -> None:
-    """Down, up and down are three things, however quickly they come."""
+def test_a_failure_is_logged_again_after_a_recovery() -> None:
+    """An unrelated failure in between does not have that effect."""
     events = EventLog()
     assert [events.add(one, 1.0) for one in (DOWN, UP, DOWN)] == [True, True, True]
     record = HistoryEntry(kind=HistoryKind.RECORD, text="record unavailable: refused", warning=True)
@@ -40,7 +40,7 @@ def test_what_came_in_between_makes_it_news_again() -> None:
 
 
 def test_retries_for_a_vanished_machine_are_stored_once() -> None:
-    """Although they alternate, and other events come in between."""
+    """This holds although they alternate, and other events come in between."""
     kill = HistoryEntry(kind=HistoryKind.END, text="kills etcd-1-1")
     shutdown = HistoryEntry(kind=HistoryKind.END, text="shuts etcd-1-1 down", warning=True)
     events = EventLog()

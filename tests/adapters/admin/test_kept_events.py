@@ -1,4 +1,4 @@
-"""What is kept of events when schedulers end, and how much."""
+"""Events are stored across scheduler restarts, within a size limit."""
 
 from __future__ import annotations
 
@@ -30,9 +30,8 @@ def texts(events: EventLog) -> list[str]:
     return [entry.event.text for entry in events.since(None)[0]]
 
 
-def test_the_next_one_goes_on_where_the_last_one_ended(tmp_path: Path) -> None:
-    """Under the same ids, so that who follows goes on there, too; and in one piece, however often
-    schedulers are started."""
+def test_the_next_scheduler_continues_the_stored_history(tmp_path: Path) -> None:
+    """Event IDs stay valid, so that watchers can resume.  Restarts do not add pieces."""
     store = FileHistory(tmp_path, "")
     for number in range(20):
         events = EventLog()
@@ -44,8 +43,8 @@ def test_the_next_one_goes_on_where_the_last_one_ended(tmp_path: Path) -> None:
     assert [entry.event.text for entry in events.since(last)[0]] == ["event 19"]
 
 
-def test_whoever_follows_is_told_what_was_kept(tmp_path: Path) -> None:
-    """Also who came before it was read; each event once."""
+def test_a_watcher_gets_stored_events_that_are_loaded_later(tmp_path: Path) -> None:
+    """It gets each event once."""
     store, first, second = FileHistory(tmp_path, ""), EventLog(), EventLog()
     first.add(happened("before"), 0.0, NOON)
     StoredEvents(first, store).save()
@@ -56,8 +55,7 @@ def test_whoever_follows_is_told_what_was_kept(tmp_path: Path) -> None:
     assert [entry.event.text for entry in entries] == ["since", "before"]
 
 
-def test_it_is_bounded(tmp_path: Path) -> None:
-    """By size and by age; the newest stays."""
+def test_stored_history_is_bounded_and_keeps_the_newest_events(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     kept = StoredEvents(events, store)
     events.add(happened("long ago"), 0.0, NOON - timedelta(days=40))
@@ -75,7 +73,7 @@ def test_it_is_bounded(tmp_path: Path) -> None:
     assert texts(after)[-1].startswith("1999 ")
 
 
-def test_what_could_not_be_written_is_written_later(tmp_path: Path) -> None:
+def test_events_are_saved_after_the_store_recovers(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     kept = StoredEvents(events, store)
     events.add(happened("while it is broken"), 0.0)
@@ -88,8 +86,7 @@ def test_what_could_not_be_written_is_written_later(tmp_path: Path) -> None:
     assert b"while it is broken" in store.read(store.names()[0])
 
 
-def test_damaged_lines_cost_no_others(tmp_path: Path) -> None:
-    """Nor do those of a version that knows more kinds."""
+def test_damaged_lines_and_unknown_event_kinds_are_skipped(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     events.add(happened("whole"), 0.0)
     StoredEvents(events, store).save()
@@ -101,8 +98,7 @@ def test_damaged_lines_cost_no_others(tmp_path: Path) -> None:
     assert texts(after) == ["whole"]
 
 
-def test_what_came_last_is_kept_at_the_end(tmp_path: Path) -> None:
-    """Of a scheduler that ends in order; one that never led keeps nothing."""
+def test_closing_saves_the_last_events_except_on_a_standby(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     standby, keeper = EventKeeper(events, store), EventKeeper(events, store)
     events.add(happened("the end"), 0.0)
@@ -114,14 +110,14 @@ def test_what_came_last_is_kept_at_the_end(tmp_path: Path) -> None:
 
 
 def recalled(store: FileHistory) -> EventLog:
-    """As the next scheduler has them."""
+    """Return the events that the next scheduler would load."""
     events = EventLog()
     StoredEvents(events, store).save()
     return events
 
 
 def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
-    """Also when its piece has become full since."""
+    """This holds even after its first piece has filled up."""
     store, events = FileHistory(tmp_path, ""), EventLog()
     kept, kill = StoredEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
     for number in range(60):
@@ -135,7 +131,7 @@ def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
     assert (entry.count, entry.time, entry.last_time) == (60, NOON, NOON + timedelta(minutes=59))
 
 
-def test_a_repeat_alone_is_written_later(tmp_path: Path) -> None:
+def test_saving_a_changed_count_alone_can_be_deferred(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     kept = StoredEvents(events, store)
     for _ in range(3):
@@ -148,7 +144,7 @@ def test_a_repeat_alone_is_written_later(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("every", "all_stay"), [(20, True), (2, False)])
 def test_commands_are_evicted_last(tmp_path: Path, every: int, all_stay: bool) -> None:
-    """Across restarts, and as long as they fill at most half of the history."""
+    """This holds across restarts, as long as commands fill at most half of the history."""
     store, commands = FileHistory(tmp_path, ""), []
     for start in range(0, 2000, 500):
         events = EventLog()

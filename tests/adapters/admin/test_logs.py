@@ -1,4 +1,4 @@
-"""Who is shown what members wrote."""
+"""Reading members' logs through the admin port, and who may do so."""
 
 from __future__ import annotations
 
@@ -24,8 +24,10 @@ TOKEN = "a-token-for-the-admin-port-of-this-test"
 
 @contextmanager
 def admin(guarded=False, wrote=b"what it wrote\n"):
-    """Of a cluster whose member etcd-1 runs on a Mesos; others run outside, and one was declared
-    dead."""
+    """Yield the /v1/logs URL of a cluster with etcd-1 on Mesos and two external members.
+
+    One of the external members was declared dead.
+    """
     living, dead = (new_external_member(name, (f"http://{name}:2380",), 1) for name in "ab")
     record = make.record(
         make.member(1, "agent-1"), living, with_placeholder_task(evolve(dead, id="8e9e05c5"))
@@ -47,7 +49,7 @@ def asked(url, **headers):
         return answer.status, json.loads(answer.body(10_000))
 
 
-def test_what_a_member_wrote_is_read_from_its_agent():
+def test_a_members_log_is_read_from_its_agent():
     with admin() as url:
         told = {"task": "etcd-1-1", "text": "what it wrote\n", "end": 14}
         assert asked(f"{url}?member=etcd-1&of=etcd") == (200, told)
@@ -68,8 +70,8 @@ NOBODY = (
 
 
 @pytest.mark.parametrize("probe", [PROBE, NOBODY])
-def test_what_etcd_says_of_our_probes_hides_nothing(probe):
-    """It does so every few seconds, and of proxies' where it has users."""
+def test_log_lines_caused_by_probes_are_filtered_out(probe):
+    """etcd logs a probe every few seconds.  With authentication it also logs proxies' probes."""
     with admin(wrote=b"elected etcd-2\n" + 200 * probe + b"a slow disk\n" + 200 * probe) as url:
         told = asked(f"{url}?member=etcd-1&of=etcd")[1]
         assert told["text"] == "elected etcd-2\na slow disk\n"
@@ -102,14 +104,14 @@ def test_the_dashboard_links_to_both_logs_as_text():
         ("member=b", 404, "b is an external member: read its logs on its machine"),
     ],
 )
-def test_nothing_else_can_be_read(query, status, why):
+def test_an_invalid_log_query_is_rejected_with_a_reason(query, status, why):
     with admin() as url:
         answered, told = asked(f"{url}?{query}")
     assert answered == status
     assert why in told["detail"]
 
 
-def test_what_mesos_shows_to_the_scheduler_alone_needs_the_token():
+def test_logs_that_mesos_protects_need_the_admin_token():
     with admin(guarded=True) as url:
         assert asked(f"{url}?member=etcd-1")[0] == 401
         assert asked(f"{url}?member=etcd-1", Authorization=f"Bearer {TOKEN}")[0] == 200

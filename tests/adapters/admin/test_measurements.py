@@ -1,4 +1,4 @@
-"""What the dashboard draws of members' /metrics."""
+"""The load measurements for the dashboard's graphs, derived from members' /metrics."""
 
 from __future__ import annotations
 
@@ -39,15 +39,15 @@ def reading(at: float, puts: int = 0, deletes: int = 0, commits: tuple[int, ...]
     return Reading.parse(text, at)
 
 
-def test_counters_become_what_happened_in_a_second():
+def test_two_readings_give_the_write_rate_and_commit_latency():
     """99 of 100 commits took no longer than 2 ms, and half of those between 1 and 2 ms."""
     before = reading(10.0, 5, 5, (100, 100, 100, 100))
     found = load_between(before, reading(20.0, 100, 10, (150, 199, 200, 200)))
     assert found == Measurement(writes_per_second=10.0, commit_seconds=0.002, db_bytes=20480)
 
 
-def test_a_member_that_was_started_anew_tells_nothing_until_the_next_time():
-    """Its counters begin with its process."""
+def test_a_restarted_member_gives_no_measurement_for_that_interval():
+    """A restart resets its counters."""
     assert load_between(reading(10.0, 100), reading(20.0, 3)) is None
     assert load_between(reading(10.0, 100), reading(10.0, 100)) is None
     idle = load_between(reading(10.0, 100), reading(20.0, 100))
@@ -56,13 +56,13 @@ def test_a_member_that_was_started_anew_tells_nothing_until_the_next_time():
 
 
 @pytest.mark.parametrize("text", ["", "404 page not found", "etcd_mvcc_put_total NaN\n"])
-def test_what_is_no_etcd_is_refused(text):
+def test_parsing_rejects_text_that_is_not_etcd_metrics(text):
     with pytest.raises(ValueError, match="etcd"):
         Reading.parse(text, 0.0)
 
 
-def test_one_that_catches_up_is_not_taken_for_the_cluster():
-    """It carries out the writes of an hour within seconds."""
+def test_a_member_that_catches_up_does_not_set_the_clusters_write_rate():
+    """It applies an hour's writes within seconds."""
     usual = Measurement(writes_per_second=10.0, commit_seconds=None, db_bytes=5)
     catching_up = Measurement(writes_per_second=9000.0, commit_seconds=0.5, db_bytes=4)
     whole = Measurement(writes_per_second=10.0, commit_seconds=0.5, db_bytes=5)
@@ -72,7 +72,7 @@ def test_one_that_catches_up_is_not_taken_for_the_cluster():
 
 @given(some.lists(some.floats(0, 1e5), min_size=1))
 def test_a_series_is_bounded_and_shows_its_gaps(moments):
-    """Whatever the clock does, it has the newest, and no more than twice what it is to have."""
+    """Even if the clock jumps, the series stays below twice its nominal length."""
     series = Series(10, 5)
     for at in moments:
         series.add(at, Measurement(writes_per_second=1.0, commit_seconds=None, db_bytes=7))
@@ -85,7 +85,7 @@ def test_a_series_is_bounded_and_shows_its_gaps(moments):
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_real_etcd_is_measured_and_the_next_scheduler_goes_on(version, tmp_path: Path):
+def test_measurements_of_a_real_etcd_survive_a_scheduler_restart(version, tmp_path: Path):
     """A member that does not answer, and one whose task is new, leave a gap and no error."""
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
@@ -115,7 +115,7 @@ def test_a_real_etcd_is_measured_and_the_next_scheduler_goes_on(version, tmp_pat
 
 
 @pytest.mark.parametrize("kept", [b"", b"{", b"[]", b'{"measurements": [{"since": "x"}]}', b"\xff"])
-def test_damaged_measurements_cost_only_the_past(kept, tmp_path: Path):
+def test_damaged_stored_measurements_are_replaced(kept, tmp_path: Path):
     store = FileHistory(tmp_path, "")
     store.write(STORED_NAME, kept)
     measuring = LoadMonitor(lambda: (Controller().start(make.settings(), 0.0), 0.0), store)

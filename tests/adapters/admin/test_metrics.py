@@ -1,4 +1,4 @@
-"""What Prometheus reads: its own parser understands it, and the names stay."""
+"""Prometheus' own parser accepts /metrics, and the metric names are stable."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PHASES = tuple(make.CONTROLLER.chart.definition.states)
 
 
 def scraped(model: Model, events: EventLog | None = None) -> dict[str, float]:
-    """name{labels} -> value"""
+    """Return the value of each sample, by a key of the form `name,label=value`."""
     metrics = Metrics(lambda: (model, 5.0), events or EventLog(), PHASES)
     body, content_type = metrics.page("text/plain")
     assert content_type.startswith("text/plain")
@@ -30,7 +30,7 @@ def scraped(model: Model, events: EventLog | None = None) -> dict[str, float]:
     }
 
 
-def test_names_that_somebody_alerts_on() -> None:
+def test_metric_names_that_alerts_rely_on_are_exported() -> None:
     values = scraped(evolve(START, record=evolve(START.record, members=(make.member(1, "a"),))))
     for name in (
         "healthy",
@@ -56,8 +56,8 @@ def test_names_that_somebody_alerts_on() -> None:
     assert values["etcd_mesos_cluster_size"] == 3
 
 
-def test_a_standby_finds_nothing_wrong() -> None:
-    """It hears of nobody, and would have every member down in somebody's alert."""
+def test_a_standby_exports_no_finding_about_members() -> None:
+    """It gets no updates about members, so alerts would report all of them as down."""
     record = evolve(START.record, members=(make.member(1, "a"),))
     holder = evolve(START, record=record)
     standby = evolve(holder, leadership=Leadership(held=False, holder="x"))
@@ -65,8 +65,8 @@ def test_a_standby_finds_nothing_wrong() -> None:
     assert scraped(standby)["etcd_mesos_findings,name=starting"] == 0
 
 
-def test_exactly_one_phase_and_one_role_hold() -> None:
-    """Every other has a series of 0 from the start, or an alert on it would never see it."""
+def test_exactly_one_phase_and_one_role_have_the_value_1() -> None:
+    """The others are exported as 0 from the start, so that alerts can see them."""
     standby = evolve(START, phase="lost", leadership=Leadership(held=False, holder="x"))
     values = scraped(standby)
     phases = {k: v for k, v in values.items() if k.startswith("etcd_mesos_phase,")}
@@ -76,7 +76,7 @@ def test_exactly_one_phase_and_one_role_hold() -> None:
     assert [k for k, v in roles.items() if v == 1] == ["etcd_mesos_role,role=standby"]
 
 
-def test_history_are_counted_though_old_ones_are_forgotten() -> None:
+def test_the_event_counter_includes_evicted_events() -> None:
     events = EventLog()
     for number in range(KEPT + 5):
         events.add(HistoryEntry(kind=HistoryKind.TASK, text=str(number)), 5.0)

@@ -1,6 +1,6 @@
 """The OpenAPI document of /v1 describes what its routes do.
 
-That every field of /v1/status is in it, the scripts of `tests/cluster` hold.
+The scripts in `tests/cluster` check that it has every field of /v1/status.
 """
 
 import pytest
@@ -11,7 +11,7 @@ from schemathesis import GenerationMode
 from tests.support.admin_stand import TOKEN, scheduler
 
 STREAM = "/v1/watch"
-"""Has no end; test_v1.py reads it."""
+"""This response never ends, so it is skipped here.  test_v1.py covers it."""
 
 
 @pytest.fixture(scope="module")
@@ -21,9 +21,8 @@ def leader():
 
 
 @pytest.mark.parametrize("mode", [GenerationMode.POSITIVE, GenerationMode.NEGATIVE])
-def test_the_routes_do_what_the_document_says(leader, mode):
-    """Each is asked what the document allows, and what it does not: it answers with a status and a
-    body of those that are described, and never with an error of its own."""
+def test_responses_conform_to_the_openapi_document(leader, mode):
+    """Valid and invalid requests get a documented status and body, and never a server error."""
     schema = schemathesis.openapi.from_url(f"http://{leader.address}/v1/openapi.json")
     for found in schema.get_all_operations():
         operation = found.ok()

@@ -23,7 +23,7 @@ def leader():
 
 @contextmanager
 def followed(leader, query="", headers=None):
-    """The answer of /v1/watch, while it lasts."""
+    """Yield the streaming response of /v1/watch."""
     connection = http.client.HTTPConnection(leader.address, timeout=60)
     try:
         connection.request("GET", f"/v1/watch{query}", headers=headers or {})
@@ -33,7 +33,7 @@ def followed(leader, query="", headers=None):
 
 
 def messages(answer):
-    """Each as its fields; a comment has none."""
+    """Yield the fields of each server-sent event.  A comment is a field with an empty name."""
     fields = {}
     while line := answer.readline().decode():
         if line == "\n":
@@ -45,12 +45,11 @@ def messages(answer):
 
 
 def the_event(answer, text):
-    """The next one that tells of `text`."""
+    """Return the next event that contains `text`."""
     return next(m for m in messages(answer) if m.get("event") == "event" and text in m["data"])
 
 
-def test_what_happens_is_told_as_it_happens(leader):
-    """The status first, for whoever has just come, and again once it has changed."""
+def test_watch_sends_the_status_and_then_live_events(leader):
     with followed(leader) as answer:
         assert answer.getheader("Content-Type").startswith("text/event-stream")
         told = messages(answer)
@@ -61,8 +60,8 @@ def test_what_happens_is_told_as_it_happens(leader):
         assert (event["kind"], event["warning"]) == ("master", True)
 
 
-def test_who_comes_is_shown_what_was_just_ordered(monkeypatch):
-    """Not what somebody else was shown before that."""
+def test_a_new_watcher_sees_the_effect_of_the_last_command(monkeypatch):
+    """It must not get a status that was cached for an earlier watcher."""
     monkeypatch.setattr(watch, "TICK", 30.0)
 
     def phase():
@@ -78,8 +77,8 @@ def test_who_comes_is_shown_what_was_just_ordered(monkeypatch):
         assert phase() == "uninstalling"
 
 
-def test_who_comes_back_hears_what_was_missed(leader):
-    """And nothing twice; after another scheduler's event, or one from before a restart, all."""
+def test_a_resumed_watch_starts_after_the_last_event_id(leader):
+    """An ID from another scheduler, or from before a restart, selects all events."""
     for reason in ("the first", "the second"):
         leader.runtime.post(Disconnected(reason=reason))
     with followed(leader, "?only=event") as answer:
@@ -94,15 +93,14 @@ def test_who_comes_back_hears_what_was_missed(leader):
     assert leader.asked("GET", "/v1/events?after=00000000-7")[1] == everything
 
 
-def test_silence_does_not_last(leader, monkeypatch):
-    """Otherwise nobody could tell it from a broken connection."""
+def test_an_idle_watch_sends_heartbeats(leader, monkeypatch):
+    """Otherwise a client could not tell it from a broken connection."""
     monkeypatch.setattr(watch, "HEARTBEAT", 0.5)
     with followed(leader, "?only=status") as answer:
         assert any("" in message for message in messages(answer))
 
 
-def test_so_many_may_follow_and_no_more(leader):
-    """The next one is told so, and finds room when another one has left."""
+def test_watchers_over_the_limit_get_503_until_others_leave(leader):
     with ExitStack() as crowd:
         for _ in range(MAX_STREAMS):
             assert crowd.enter_context(followed(leader)).status == 200
@@ -127,15 +125,13 @@ def test_so_many_may_follow_and_no_more(leader):
     ],
 )
 def test_errors_are_json(leader, method, path, status, says):
-    """With one line for people."""
     answered, body = leader.asked(method, path)
     told = json.loads(body)
     assert (answered, told["status"]) == (status, status)
     assert says in told["detail"]
 
 
-def test_operations_are_asked_for_with_the_token():
-    """202 and what is being done, or a problem that says why not."""
+def test_an_operation_needs_the_active_scheduler_a_token_and_the_right_cluster():
 
     def asked(running, name, told, token=TOKEN):
         headers = {"Authorization": f"Bearer {token}"}
@@ -162,8 +158,7 @@ def test_operations_are_asked_for_with_the_token():
         assert (status, said["text"].startswith("uninstalling cluster c: ")) == (202, True)
 
 
-def test_a_dry_run_takes_what_the_operation_takes(leader):
-    """In the query, as nothing is posted."""
+def test_a_dry_run_takes_the_operations_arguments_in_the_query(leader):
     path = "/v1/operations/declare-dead/dry-run"
     told = json.loads(leader.asked("GET", f"{path}?members=etcd-1&members=etcd-2")[1])
     assert told["refused"] == "there is no member etcd-1; the members are: none"
@@ -171,13 +166,12 @@ def test_a_dry_run_takes_what_the_operation_takes(leader):
     assert (status, "'members' is missing" in json.loads(body)["detail"]) == (400, True)
 
 
-def test_a_head_is_answered_at_once(leader):
-    """Also of what has no end."""
+def test_head_of_the_watch_stream_returns_at_once(leader):
     assert leader.asked("HEAD", "/v1/watch") == (200, "")
 
 
-def test_prometheus_is_told_where_members_are():
-    """In the form of its http_sd_configs; whoever has not joined yet has no metrics."""
+def test_prometheus_targets_list_the_live_members():
+    """The format is that of http_sd_configs.  A member that has not joined has no metrics."""
     model, now = staged("given healthy\nfailed etcd-2")
     first, *_ = told = v1_bodies.targets(model, now)
     assert first == {

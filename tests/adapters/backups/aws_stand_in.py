@@ -33,7 +33,7 @@ class Aws(QuietServer):
         self.max_markers = math.inf
         """A listing of files fails if it has to skip more delete markers."""
         self.objects: dict[str, bytes | None] = {}
-        """None is a delete marker."""
+        """The content of each key.  None is a delete marker."""
         self.signatures: list[tuple[str, str]] = []
         """The access key and the region of each S3 request."""
         self.sts_calls: list[dict[str, str]] = []

@@ -15,6 +15,8 @@ HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 
 
 class Node(WebHdfsHandler):
+    """Handles the requests to the NameNode or to a DataNode."""
+
     def allowed(self, *tokens):
         hdfs = self.server.hdfs
         if error := hdfs.errors.get("DataNode" if self.is_data else self.query["op"][0]):
@@ -24,6 +26,7 @@ class Node(WebHdfsHandler):
         return super().allowed(*tokens)
 
     def redirect(self):
+        """Redirect the client to a DataNode, normally the first that it has not excluded."""
         hdfs = self.server.hdfs
         excluded = self.query.get("excludedatanodes", [""])[0].split(",")
         host = next((host for host in HOSTS if host not in excluded), None)
@@ -36,6 +39,7 @@ class Node(WebHdfsHandler):
             super().redirect(hdfs.datanodes[host])
 
     def take(self):
+        """Handle a PUT, and record the modes of the files and folders that it creates."""
         modes = self.server.hdfs.modes
         path = unquote(urlsplit(self.path).path).removeprefix("/webhdfs/v1").removeprefix("/data")
         [mode] = self.query.get("permission", ["755"])
@@ -57,12 +61,13 @@ class HdfsCluster:
         """The exception and message of a 403, by the NameNode's operation or for "DataNode"."""
         self.redirects = []
         self.random_choices = iter(())
-        """Where new files go regardless of exclusions, as for a client without a local DataNode."""
+        """The hosts that get the next new files regardless of exclusions, as happens to a client
+        without a local DataNode."""
         for server in (namenode, *datanodes.values()):
             server.hdfs = self
 
     def stop(self, host):
-        """The NameNode does not notice."""
+        """Stop the DataNode on `host`.  The NameNode keeps redirecting to it."""
         CONNECTIONS.close()
         self.datanodes[host].shutdown()
         self.datanodes[host].server_close()

@@ -1,8 +1,8 @@
-"""Servers that backups are sent to: plain HTTP, and WebHDFS' two halves.
+"""Test servers that receive backups: plain HTTP, and WebHDFS (NameNode and DataNode).
 
-They store files in a folder, want their credentials, and can be made to refuse, stall, cut off,
-truncate or fill up.  The WebHDFS one speaks as Hadoop does (redirects, RemoteException), and is not
-Hadoop.
+They store files in a folder, require credentials, and can be set to refuse, stall, disconnect,
+truncate or run out of space.  The WebHDFS server only imitates Hadoop's protocol (redirects,
+RemoteException).
 """
 
 from __future__ import annotations
@@ -27,59 +27,60 @@ UPLOAD_TOKEN = "Bearer planted-upload-secret"
 USER = "etcd"
 BLOCK = 64 * 1024
 WITHIN = 90.0
-"""Seconds a stall lasts at most: longer than any test waits for what comes of it."""
+"""The longest stall, which is longer than any test waits for its effect."""
 
 
 @define
 class Faults:
-    """What goes wrong with files that end in `suffix`; nothing by default."""
+    """The faults to inject for files that end in `suffix`.  There are none by default."""
 
     suffix: str = ".db"
     refuse: int = 0
-    """Answer with this status at once."""
+    """Reject an upload with this status at once."""
     stall_after: int = -1
-    """Take no more than so many bytes, and say nothing."""
+    """Stop reading an upload after this many bytes, and do not respond."""
     cut_after: int = -1
-    """Cut the connection after so many bytes."""
+    """Close the connection after this many bytes of an upload."""
     full_after: int = -1
-    """Answer 507 after so many bytes."""
+    """Respond with 507 after this many bytes of an upload."""
     truncate_to: int = -1
-    """Say 201, and keep so many bytes."""
+    """Respond with 201, but store only this many bytes."""
     late: float = 0.0
-    """Answer so many seconds after the last byte."""
+    """Respond this many seconds after the last byte of an upload."""
     withhold: int = 0
-    """Answer with this status to whoever wants to read it."""
+    """Reject a download with this status."""
     stall_reading: bool = False
-    """Say nothing to whoever wants to read it."""
+    """Do not respond to a download."""
     stall_deleting: bool = False
     """Delete no file, whatever its suffix, until the stall ends."""
     cut_reading_after: int = -1
-    """Cut whoever reads it off after so many bytes."""
+    """Close the connection after this many bytes of a download."""
     free: threading.Event = field(factory=threading.Event)
-    """Ends a stall."""
+    """Setting this event ends every stall."""
 
     def heal(self) -> None:
-        """Whoever is stalled is cut off; from now on all is well."""
+        """End all stalls, and stop refusing uploads and breaking transfers."""
         self.refuse, self.stall_reading, self.cut_reading_after = 0, False, -1
         self.stall_after = self.cut_after = self.full_after = self.truncate_to = -1
         self.free.set()
 
     def hits(self, path: str) -> bool:
+        """Return whether the faults apply to `path`, ignoring a temporary file's extra suffix."""
         return re.sub(r"\.\w+\.tmp$", "", path).endswith(self.suffix)
 
 
 class Cut(Exception):
-    """The connection is to be cut."""
+    """Raised to close the connection without a response."""
 
 
 class Handler(BaseHTTPRequestHandler):
-    """A file server below `server.folder`."""
+    """Serves and stores the files in `server.folder`."""
 
     protocol_version = "HTTP/1.1"
     server: FileServer
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress the access log."""
 
     def do_PUT(self) -> None:
         if self.allowed(TOKEN, UPLOAD_TOKEN):
@@ -97,6 +98,7 @@ class Handler(BaseHTTPRequestHandler):
             self.say(204)
 
     def allowed(self, *tokens: str) -> bool:
+        """Return whether the request has one of `tokens`.  If not, respond with 401."""
         if self.headers.get("Authorization") in tokens:
             return True
         self.close_connection = True
@@ -104,46 +106,48 @@ class Handler(BaseHTTPRequestHandler):
         return False
 
     def file(self) -> Path:
+        """Return the requested file.  The folder is flat: "__" replaces each "/"."""
         return self.server.folder / unquote(urlsplit(self.path).path).lstrip("/").replace("/", "__")
 
     def take(self) -> None:
-        """Store the body, or fail as told."""
+        """Handle a PUT: store the body, or inject the configured fault."""
         faults, path = self.server.faults, urlsplit(self.path).path
-        hit = faults.hits(path)
+        faulty = faults.hits(path)
         self.server.requests.append(f"{self.command} {self.path}")
-        if hit and faults.refuse:
+        if faulty and faults.refuse:
             self.close_connection = True
             self.say(faults.refuse)
             return
         try:
             length = int(self.headers["Content-Length"])
-            whole = self.store(length, faults if hit else Faults())
+            stored = self.store(length, faults if faulty else Faults())
         except (Cut, ConnectionError):
             self.close_connection = True
             return
-        if whole:
-            faults.free.wait(faults.late if hit else 0.0)
+        if stored:
+            faults.free.wait(faults.late if faulty else 0.0)
             self.say(201)
 
     def store(self, length: int, faults: Faults) -> bool:
+        """Write the body to its file.  Return False after responding that the disk is full."""
         partial = self.file().with_name(f"{self.file().name}.{threading.get_ident()}~")
-        got = 0
+        received = 0
         with partial.open("wb") as stream:
-            while got < length:
-                if 0 <= faults.stall_after <= got:
+            while received < length:
+                if 0 <= faults.stall_after <= received:
                     faults.free.wait(WITHIN)
                     raise Cut
-                if 0 <= faults.cut_after <= got:
+                if 0 <= faults.cut_after <= received:
                     self.connection.shutdown(socket.SHUT_RDWR)
                     raise Cut
-                if 0 <= faults.full_after <= got:
+                if 0 <= faults.full_after <= received:
                     self.close_connection = True
                     self.say(507)
                     return False
-                block = self.rfile.read(min(BLOCK, length - got))
+                block = self.rfile.read(min(BLOCK, length - received))
                 if not block:
                     raise Cut
-                got += len(block)
+                received += len(block)
                 stream.write(block)
             if faults.truncate_to >= 0:
                 stream.truncate(faults.truncate_to)
@@ -151,15 +155,16 @@ class Handler(BaseHTTPRequestHandler):
         return True
 
     def give(self) -> None:
+        """Handle a GET: send the file, or inject the configured fault."""
         if not self.file().is_file():
             self.say(404)
             return
         faults = self.server.faults
-        hit = faults.hits(urlsplit(self.path).path)
-        if faults.withhold and hit:
+        faulty = faults.hits(urlsplit(self.path).path)
+        if faults.withhold and faulty:
             self.say(faults.withhold)
             return
-        if faults.stall_reading and hit:
+        if faults.stall_reading and faulty:
             faults.free.wait(WITHIN)
             self.close_connection = True
             return
@@ -169,12 +174,13 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         with self.file().open("rb") as stream:
             while block := stream.read(BLOCK):
-                if hit and 0 <= faults.cut_reading_after <= stream.tell():
+                if faulty and 0 <= faults.cut_reading_after <= stream.tell():
                     self.close_connection = True
                     return
                 self.wfile.write(block)
 
     def say(self, status: int, body: bytes = b"", **headers: str) -> None:
+        """Send a complete response."""
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name, value)
@@ -184,7 +190,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class WebHdfsHandler(Handler):
-    """NameNode and DataNode at one address: `/webhdfs/v1/…` asks the one, `/data/…` the other."""
+    """Acts as both the NameNode (`/webhdfs/v1/…`) and the DataNode (`/data/…`)."""
 
     def allowed(self, *tokens: str) -> bool:
         if self.is_data or self.query.get("user.name") == [USER]:
@@ -203,8 +209,8 @@ class WebHdfsHandler(Handler):
 
     def file(self) -> Path:
         path = unquote(urlsplit(self.path).path)
-        for start in ("/webhdfs/v1", "/data"):
-            path = path.removeprefix(start)
+        for prefix in ("/webhdfs/v1", "/data"):
+            path = path.removeprefix(prefix)
         return self.server.folder / path.lstrip("/").replace("/", "__")
 
     def take(self) -> None:
@@ -243,16 +249,17 @@ class WebHdfsHandler(Handler):
             if inside and self.query.get("recursive") != ["true"]:
                 self.complain(403, "PathIsNotEmptyDirectoryException")
                 return
-            there = self.file().is_file() or bool(inside)
+            existed = self.file().is_file() or bool(inside)
             for path in (self.file(), *inside):
                 path.unlink(missing_ok=True)
-            self.say(200, json.dumps({"boolean": there}).encode())
+            self.say(200, json.dumps({"boolean": existed}).encode())
 
     def redirect(self, datanode: FileServer | None = None) -> None:
         path = self.path.removeprefix("/webhdfs/v1")
         self.say(307, Location=f"{(datanode or self.server).url}/data{path}")
 
     def inside(self) -> tuple[Path, ...]:
+        """Return all files below the requested folder."""
         folder = self.file().name + "__"
         return tuple(p for p in self.server.folder.iterdir() if p.name.startswith(folder))
 
@@ -263,17 +270,19 @@ class WebHdfsHandler(Handler):
             return
         entries = {name.partition("__")[:2] for name in names if name[-1] != "~"}
         statuses = [
-            {"pathSuffix": name, "type": "DIRECTORY" if more else "FILE"} for name, more in entries
+            {"pathSuffix": name, "type": "DIRECTORY" if separator else "FILE"}
+            for name, separator in entries
         ]
         self.say(200, json.dumps({"FileStatuses": {"FileStatus": statuses}}).encode())
 
     def complain(self, status: int, exception: str, message: str = "planted message") -> None:
+        """Respond with an error in Hadoop's RemoteException format."""
         body = {"RemoteException": {"exception": exception, "message": message}}
         self.say(status, json.dumps(body).encode())
 
 
 class FileServer(QuietServer):
-    """Either of them."""
+    """A plain HTTP or a WebHDFS server, depending on `handler`."""
 
     daemon_threads = False
 
@@ -298,7 +307,7 @@ class FileServer(QuietServer):
         return "http://{}:{}".format(*self.server_address)
 
     def stored(self) -> dict[str, int]:
-        """The size of each whole file, by the end of its path."""
+        """Return the size of each stored file by its base name, without partial uploads."""
         return {
             path.name.rpartition("__")[2]: path.stat().st_size
             for path in self.folder.iterdir()
@@ -313,8 +322,10 @@ def file_server(
     certificate: Path | None = None,
     host: str = "127.0.0.1",
 ) -> Iterator[FileServer]:
-    """A server that is gone, with its threads, when the `with` ends; with a `certificate` (and its
-    key in the same file) it speaks HTTPS."""
+    """Run a file server, and stop it and its threads on exit.
+
+    It uses HTTPS if `certificate` is set.  That file must also hold the key.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     with FileServer(folder, handler, certificate, host).running() as server:
         try:

@@ -1,4 +1,4 @@
-"""Every kind of target, with a real peer behind it, to be opened by the tests of all."""
+"""Sets up each kind of backup target with a real server or folder, for tests of all kinds."""
 
 from __future__ import annotations
 
@@ -52,14 +52,14 @@ def file_place(folder: Path) -> Iterator[Access]:
 
 @contextmanager
 def s3_place(_folder: Path) -> Iterator[Access]:
-    """A folder of its own in a bucket of all: a server takes seconds to start."""
+    """Yield a new folder in the shared bucket, because a server takes seconds to start."""
     endpoint = with_a_bucket().endpoint
     yield access(f"s3://{BUCKET}/{uuid.uuid4().hex}", f"{KEY}:{SECRET}", endpoint=endpoint)
 
 
 @cache
 def with_a_bucket() -> SwiftServer:
-    """Which the operator makes before."""
+    """Return the shared Swift server, after creating the bucket as an operator would."""
     server = real_swift.shared()
     account = s3.resolve_account(server.endpoint, "us-east-1", KEY, SECRET)
     s3.S3Target(account, BUCKET, "")._call("PUT", None, "creating the bucket", {})
@@ -79,22 +79,22 @@ def target_of(place: Access) -> Target:
 
 
 def snapshot_like(size: int) -> bytes:
-    """Bytes that end in the hash of what precedes it."""
+    """Return `size` bytes that end in the SHA-256 of the rest, as an etcd snapshot does."""
     data = (b"0123456789abcdef" * (size // 16 + 1))[: size - 32]
     return data + hashlib.sha256(data).digest()
 
 
 def send(way: UploadTarget, content: bytes) -> tuple[str, ...]:
-    """Send it the way in, as an executor does; the parts' tags."""
+    """Upload `content` as an executor does, and return the ETags of the parts."""
     if way.means is Means.FILE:
         Path(way.parts[0]).write_bytes(content)
         return ()
     tags = []
     for url in way.parts:
         part, content = content[: way.part_bytes], content[way.part_bytes :]
-        with request("PUT", url, headers=way.headers, body=part, limits=LIMITS) as answer:
-            assert answer.status in (200, 201), answer.body(10_000)
-            tags.append(answer.headers.get("etag", ""))
+        with request("PUT", url, headers=way.headers, body=part, limits=LIMITS) as response:
+            assert response.status in (200, 201), response.body(10_000)
+            tags.append(response.headers.get("etag", ""))
         if not content:
             break
     return tuple(tags)

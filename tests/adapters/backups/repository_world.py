@@ -25,7 +25,7 @@ KEYS = (Key.new(), Key.new())
 
 
 class Site:
-    """The target and the clock."""
+    """The backup target and the clock that all clusters share."""
 
     def __init__(self, work: Path) -> None:
         self.work, self.folder = work, work / "shop"
@@ -72,7 +72,7 @@ class Cluster:
         return min(self.held) + sum(write.at <= at for write in self.writes)
 
     def write(self, now: float) -> None:
-        """No value occurs twice, in any cluster."""
+        """Add a revision that puts a globally unique value, and sometimes deletes another key."""
         number, data = self.revision + 1, dict(self.held[self.revision])
         key = b"key-%d" % (number % 5)
         data[key] = f"{self.id} at {number}".encode()
@@ -84,6 +84,7 @@ class Cluster:
         self.writes.append(Revision(number, now, tuple(changes)))
 
     def snapshot(self, scratch: Path, compacted: int) -> bytes:
+        """Return an etcd snapshot of all writes, marked as compacted at revision `compacted`."""
         entries = (
             (buckets.NAME.pack(write.number, buckets.SEPARATOR, n) + buckets.DELETED * deleted, kv)
             for write in (*self.inherited, *self.writes)
@@ -108,18 +109,18 @@ class Watch:
         return self._cluster.revision, Users(1, False)
 
     def close(self) -> None:
-        """It holds nothing."""
+        """Do nothing, because there is no connection."""
 
 
 class Scheduler:
-    """One process.  It gives the adapters the commands that the controller would."""
+    """A scheduler process, which gives the adapters the commands that the controller would."""
 
     def __init__(self, site: Site, cluster: Cluster, key: Key | None, epoch: int = 1) -> None:
         self.site, self.cluster, self.epoch = site, cluster, epoch
         self.repository = site.repository(keys=())
         self.stored_revision, self.stored_at = 0, site.now
         self._recipients = (key.public,) if key else ()
-        self._following = ChangeRecorder(
+        self._recorder = ChangeRecorder(
             lambda _command, _after, deliver, _ttls: Watch(cluster, deliver),
             lambda: site.target,
             LogClock(lambda: site.now, lambda: site.now),
@@ -132,15 +133,19 @@ class Scheduler:
             self._watch(seconds=0)
 
     def store(self) -> None:
+        """Store the recent changes as a segment, if this process follows the cluster yet."""
         if self.stored_revision:
             self._watch()
             folder = self.cluster.backups[-1].name
-            self._following.carry_out(StoreSegment(cluster_id=self.cluster.id, backup=folder))
+            self._recorder.carry_out(StoreSegment(cluster_id=self.cluster.id, backup=folder))
             self.stored_revision, self.stored_at = self.cluster.revision, self.site.now
 
     def back_up(self, *, busy: bool = False) -> None:
-        """If `busy`, there are writes just before the snapshot and during its upload.  Earlier
-        history is compacted, so that it cannot make up for the log."""
+        """Take a backup, and continue the change log in its folder.
+
+        If `busy`, there are writes just before the snapshot and during its upload.  Earlier history
+        is compacted, so that it cannot make up for the log.
+        """
         site, cluster = self.site, self.cluster
         site.now += 1
         name = self.repository.new_name(cluster.origin, cluster.generation, self.epoch)
@@ -161,11 +166,13 @@ class Scheduler:
             term=2,
             etcd_version="3.5.30",
             tool="test",
-            **_measured(content),
+            **_size_and_hash(content),
         )
         if recipients := self._recipients:
             content = b"".join(age.encrypt([content], len(content), recipients)[1])
-            manifest = encrypted(manifest, Encryption(recipients=recipients, **_measured(content)))
+            manifest = encrypted(
+                manifest, Encryption(recipients=recipients, **_size_and_hash(content))
+            )
         (site.folder / f"{name}.db").write_bytes(content)
         if busy:
             self.write(1)
@@ -178,7 +185,7 @@ class Scheduler:
         """Open the last backup's folder.  A process that has no watch yet starts one at `after`."""
         *earlier, base = self.cluster.backups
         previous = next(filter(self.site.is_complete, reversed(earlier)), None)
-        self._following.carry_out(
+        self._recorder.carry_out(
             OpenLog(
                 cluster_id=self.cluster.id,
                 base=base,
@@ -192,11 +199,12 @@ class Scheduler:
         self.store()
 
     def _watch(self, seconds: float = 1, restart_at: int = 0) -> None:
+        """Advance the clock, and read new changes if this process follows the cluster yet."""
         self.site.now += seconds
         if self.stored_revision:
             member = {"cluster_id": self.cluster.id, "client_url": "member", "outside": False}
-            self._following.carry_out(ReadChanges(**member, restart_at=restart_at))
+            self._recorder.carry_out(ReadChanges(**member, restart_at=restart_at))
 
 
-def _measured(content: bytes) -> dict:
+def _size_and_hash(content: bytes) -> dict:
     return {"size": len(content), "sha256": hashlib.sha256(content).hexdigest()}

@@ -1,7 +1,7 @@
-"""A front before an S3 server that imitates others: MinIO, a bucket with Object Lock, a busy store.
+"""A proxy that makes an S3 server act like MinIO, a bucket with Object Lock or a busy store.
 
-What it imitates is what is said of them: neither could be had for tests.  Everything else is passed
-on as it came, so signatures are checked by the server behind.
+The imitations follow descriptions of those servers, which were not available for tests.  All other
+requests are forwarded unchanged, so the backend checks their signatures.
 """
 
 from __future__ import annotations
@@ -31,19 +31,19 @@ class Asked:
 
     action: str
     key: str
-    """Of the object; for a listing the prefix."""
+    """The object's key, or the prefix of a listing."""
 
 
 @define
 class Ways:
-    """How the front differs from the server behind; by default it does not."""
+    """The ways in which the proxy differs from its backend.  All are off by default."""
 
     object_lock: bool = False
-    """Whoever puts something has to say its checksum."""
+    """Every PUT must have a checksum."""
     busy: int = 0
-    """So many more times a snapshot, or a part of one, is read to its end and refused."""
+    """The number of further PUTs of snapshots or their parts to read fully and then refuse."""
     completing: float = 0.0
-    """Seconds that parts take to be put together; nothing is sent meanwhile."""
+    """The seconds of silence before a multipart upload is completed."""
     hides_missing: bool = False
     """A missing key is answered with 403."""
     deletes_singly: bool = False
@@ -54,13 +54,13 @@ class Ways:
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Passes requests on, or answers them itself."""
+    """Forwards each request, unless a quirk rejects it."""
 
     protocol_version = "HTTP/1.1"
     server: S3Front
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress the access log."""
 
     def do_GET(self) -> None:
         self.take()
@@ -75,37 +75,40 @@ class Handler(BaseHTTPRequestHandler):
         self.take()
 
     def take(self) -> None:
-        """Read the request to its end, and answer."""
-        ways, query = self.server.ways, parse_qs(urlsplit(self.path).query, keep_blank_values=True)
+        """Read and record the request, then reject or forward it."""
+        quirks, query = (
+            self.server.ways,
+            parse_qs(urlsplit(self.path).query, keep_blank_values=True),
+        )
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        asked = self.asked(query, body)
-        ways.asked.append(asked)
-        if self.command == "PUT" and ways.object_lock and not self.has_checksum():
+        request = self.asked(query, body)
+        quirks.asked.append(request)
+        if self.command == "PUT" and quirks.object_lock and not self.has_checksum():
             self.refuse(400, "InvalidRequest", NO_CHECKSUM)
-        elif self.command == "PUT" and asked.key.endswith(".db") and ways.busy:
-            ways.busy -= 1
+        elif self.command == "PUT" and request.key.endswith(".db") and quirks.busy:
+            quirks.busy -= 1
             self.refuse(503, "SlowDown", SLOW_DOWN)
-        elif asked.action == "s3:DeleteObject" and ways.append_only:
+        elif request.action == "s3:DeleteObject" and quirks.append_only:
             self.refuse(403, "AccessDenied", "Access Denied")
-        elif "delete" in query and ways.deletes_singly:
+        elif "delete" in query and quirks.deletes_singly:
             self.refuse(501, "NotImplemented", "")
         else:
             if self.command == "POST" and "uploadId" in query:
-                time.sleep(ways.completing)
+                time.sleep(quirks.completing)
             self.pass_on(body, query)
 
     def asked(self, query: dict[str, list[str]], body: bytes) -> Asked:
-        """What permission this needs (AWS, Actions for Amazon S3)."""
+        """Return the permission that this request needs (see AWS, Actions for Amazon S3)."""
         if "delete" in query:
             return Asked("s3:DeleteObject", re.findall("<Key>(.*?)</Key>", body.decode())[0])
         _, _, key = unquote(urlsplit(self.path).path).lstrip("/").partition("/")
-        listed = "ListBucketMultipartUploads" if "uploads" in query else "ListBucket"
-        deleted = "AbortMultipartUpload" if "uploadId" in query else "DeleteObject"
+        list_action = "ListBucketMultipartUploads" if "uploads" in query else "ListBucket"
+        delete_action = "AbortMultipartUpload" if "uploadId" in query else "DeleteObject"
         action = {
-            "GET": "GetObject" if key else listed,
+            "GET": "GetObject" if key else list_action,
             "PUT": "PutObject",
             "POST": "PutObject",
-            "DELETE": deleted,
+            "DELETE": delete_action,
         }[self.command]
         return Asked(f"s3:{action}", key or query.get("prefix", [""])[0])
 
@@ -113,10 +116,11 @@ class Handler(BaseHTTPRequestHandler):
         return any(re.match(r"(?i)content-md5|x-amz-checksum-", name) for name in self.headers)
 
     def refuse(self, status: int, code: str, message: str) -> None:
-        words = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>"
-        self.answer(status, {}, words.encode())
+        error = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>"
+        self.answer(status, {}, error.encode())
 
     def pass_on(self, body: bytes, query: dict[str, list[str]]) -> None:
+        """Forward the request to the backend, and relay its response with the quirks applied."""
         connection = http.client.HTTPConnection(self.server.behind, timeout=60)
         try:
             connection.putrequest(
@@ -125,17 +129,17 @@ class Handler(BaseHTTPRequestHandler):
             for name, value in self.headers.items():
                 connection.putheader(name, value)
             connection.endheaders(body)
-            said = connection.getresponse()
-            content = said.read()
+            response = connection.getresponse()
+            content = response.read()
         finally:
             connection.close()
-        if said.status == 404 and self.server.ways.hides_missing:
+        if response.status == 404 and self.server.ways.hides_missing:
             self.refuse(403, "AccessDenied", "Access Denied")
             return
         if self.command == "GET" and "uploads" in query:
             content = only_of(content, query.get("prefix", [""])[0])
-        kept = {name: value for name, value in said.getheaders() if name.lower() in KEPT}
-        self.answer(said.status, kept, content)
+        headers = {name: value for name, value in response.getheaders() if name.lower() in KEPT}
+        self.answer(response.status, headers, content)
 
     def answer(self, status: int, headers: dict[str, str], body: bytes) -> None:
         self.send_response(status)
@@ -151,7 +155,7 @@ KEPT = ("etag", "content-type")
 
 
 def only_of(listing: bytes, key: str) -> bytes:
-    """MinIO lists the uploads of one object, whose exact name it is given, and no others."""
+    """Reduce a listing of multipart uploads to those of exactly `key`, as MinIO does."""
     root = ElementTree.fromstring(listing)  # noqa: S314 - our own server's
     for upload in root.findall("{*}Upload"):
         if upload.findtext("{*}Key") != key:
@@ -160,7 +164,7 @@ def only_of(listing: bytes, key: str) -> bytes:
 
 
 class S3Front(QuietServer):
-    """Stands before the server at `behind` (host:port)."""
+    """A proxy for the S3 server at `behind` (host:port)."""
 
     def __init__(self, behind: str) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -173,5 +177,5 @@ class S3Front(QuietServer):
 
 
 def s3_front(endpoint: str) -> AbstractContextManager[S3Front]:
-    """A front that is gone, with its threads, when the `with` ends."""
+    """Run a proxy for `endpoint`, and stop it and its threads on exit."""
     return S3Front(endpoint.removeprefix("http://")).running()

@@ -1,4 +1,4 @@
-"""The age format, for streams."""
+"""Streaming encryption and decryption in the age format."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def sealed(data: bytes, *keys: Key) -> bytes:
 
 @settings(deadline=None, max_examples=50)
 @given(SIZES, st.integers(1000, 3 * CHUNK), st.integers(1, 3))
-def test_the_size_is_known_in_advance_and_the_data_comes_back(size, block, recipients) -> None:
+def test_encrypted_size_is_known_in_advance_and_the_data_round_trips(
+    size, block, recipients
+) -> None:
     data = (bytes(range(251)) * (size // 251 + 1))[:size]
     keys = [*(Key.new().public for _ in range(recipients - 1)), KEY.public]
     length, blocks = age.encrypt(cut(data, block), size, keys)
@@ -58,7 +60,7 @@ def test_the_age_program_and_this_module_read_each_others_files(tmp_path: Path) 
 
 @settings(deadline=None)
 @given(st.integers(-200, 400) | st.integers(0, CHUNK), st.booleans())
-def test_damage_is_always_noticed_and_never_taken_for_a_wrong_key(at: int, flip: bool) -> None:
+def test_damage_is_always_detected_and_never_reported_as_a_wrong_key(at: int, flip: bool) -> None:
     stored = bytearray(sealed(b"x" * (CHUNK + 100), KEY))
     if flip:
         stored[at] ^= 1
@@ -69,7 +71,7 @@ def test_damage_is_always_noticed_and_never_taken_for_a_wrong_key(at: int, flip:
 
 
 @pytest.mark.parametrize("recipients", [(), (OTHER.public,)])
-def test_a_missing_or_wrong_key_is_named_as_such(recipients: tuple[str, ...]) -> None:
+def test_a_missing_or_wrong_key_raises_no_key_with_advice(recipients: tuple[str, ...]) -> None:
     for keys, advice in ((age.NO_KEYS, "set -backup-private-key-file"), (OURS, "no matching key")):
         with pytest.raises(age.NoKey, match=f"^x is encrypted .*{advice}") as raised:
             list(age.decrypt([sealed(b"data", OTHER)], keys, "x", recipients))

@@ -1,4 +1,4 @@
-"""The index makes a long list of backups cheap, and never changes it."""
+"""The index makes listing many backups cheap, and never changes the result."""
 
 import gzip
 
@@ -13,7 +13,7 @@ from tests.cluster import backed_up
 
 
 class Folder(DirectoryTarget):
-    """Has 40 drilled backups and their index, and notes what is read."""
+    """A target with 40 drilled backups and their index, which records the files that are read."""
 
     def __init__(self, path):
         super().__init__(path)
@@ -34,6 +34,7 @@ class Folder(DirectoryTarget):
         return name
 
     def as_scheduler(self, cache=None):
+        """Read the catalogue and save the index, as a scheduler does."""
         repository = BackupRepository(self, "c", float, cache=cache)
         repository.catalogue()
         repository.save_index()
@@ -59,7 +60,7 @@ def test_only_the_index_and_the_newest_two_backups_are_read(folder):
     assert INDEX not in folder.files()
 
 
-def test_a_stale_index_changes_no_answer(folder):
+def test_a_stale_index_does_not_change_the_catalogue(folder):
     for name, suffix in zip(folder.names[5:], (".db", ".json", ".drill"), strict=False):
         folder.delete(name + suffix)
     for age in range(10):

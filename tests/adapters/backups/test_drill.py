@@ -88,7 +88,7 @@ def source(request, tmp_path):
         yield Source(cluster, tmp_path)
 
 
-def test_passes_with_later_writes_users_and_an_alarm(source):
+def test_drill_passes_with_later_writes_users_and_an_alarm(source):
     put(source.url, "later", "yes")
     call(source.url, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
     enable_users(source.version, source.url, "root:secret")
@@ -97,7 +97,7 @@ def test_passes_with_later_writes_users_and_an_alarm(source):
 
 
 def _log(source, *values):
-    """One segment for each of these later writes."""
+    """Take a backup, then log one segment per value.  Return the manifest and the segment files."""
     cluster_id = Gateway(source.url, PATIENCE).status().cluster_id
     manifest = source.backup(cluster_id=cluster_id)
     tail = Tail(cluster_id, manifest.revision, LogClock())
@@ -111,7 +111,7 @@ def _log(source, *values):
     return manifest, sorted((source.folder / "backups" / f"{NAME}.log").iterdir())
 
 
-def test_restores_the_change_log_too_and_names_a_bad_segment(source):
+def test_drill_restores_the_change_log_and_names_a_bad_segment(source):
     manifest, segments = _log(source, "a", "b", "c")
     drill = source.drill(manifest)
     assert (drill.flawless, drill.hash_compared) == (True, True)
@@ -130,7 +130,7 @@ def test_restores_the_change_log_too_and_names_a_bad_segment(source):
 
 
 @pytest.mark.parametrize("kept", [0, 1], ids=["all compacted", "partly compacted"])
-def test_compares_the_change_log_with_a_later_hash(source, kept):
+def test_drill_compares_the_change_log_with_a_later_hash(source, kept):
     manifest, _ = _log(source, "a", "b", "balance=0400")
     for revision in (manifest.revision + 1, manifest.revision + 3 - kept):
         Gateway(source.url, PATIENCE).compact(revision)
@@ -145,25 +145,25 @@ def test_compares_the_change_log_with_a_later_hash(source, kept):
     assert "its change log differs from the members' data" in drill.result
 
 
-def test_fails_for_a_changed_value(source):
+def test_drill_fails_for_a_changed_value(source):
     overwrite(source.database, b"balance=1000", b"balance=9000")
     assert "differs from the members' data" in source.drill(source.backup()).failure
 
 
-def test_fails_if_etcd_cannot_start(source):
+def test_drill_fails_if_etcd_cannot_start(source):
     break_entry(source.database, b"unread")
     failure = source.drill(source.backup()).failure
     assert failure.startswith("does not restore: ")
     assert "unmarshal" in failure
 
 
-def test_passes_without_the_hash_after_a_compaction(source):
+def test_drill_passes_without_comparing_hashes_after_a_compaction(source):
     Gateway(source.url, PATIENCE).compact(put(source.url, "account", "closed"))
     drill = source.drill(source.backup())
     assert (drill.failure, drill.hash_compared) == ("", False)
 
 
-def test_does_not_blame_the_backup_for_this_machine(source):
+def test_a_local_problem_fails_the_command_and_not_the_backup(source):
     manifest = source.backup()
     abandoned = source.folder / "scratch" / "etcd-mesos-drill-killed"
     abandoned.mkdir()

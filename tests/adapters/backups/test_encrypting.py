@@ -49,7 +49,7 @@ PLAINTEXT = SNAPSHOT[:16]
 
 @frozen
 class Stand:
-    """A scheduler's two ports; it has the private keys that are in `private` at the moment."""
+    """A scheduler's backup and restore ports.  Change `private` to change its private keys."""
 
     backing_up: Scheduler
     restoring: Scheduler
@@ -93,6 +93,7 @@ class Stand:
 
 @contextlib.contextmanager
 def stand(target: Target, patience: ClientTimeouts = API_TIMEOUTS) -> Iterator[Stand]:
+    """Run both ports for `target`, with the HTTP server that executors connect to."""
     relay, intake, identity = Relay(), Intake(), self_signed()
     app = Starlette(routes=[relay.route, intake.route])
     server = HttpServer(
@@ -154,7 +155,9 @@ def test_a_large_backup_goes_to_s3_in_parts(tmp_path: Path) -> None:
         assert here.restore(tmp_path) == sent
 
 
-def test_a_missing_or_wrong_key_is_a_failure_and_no_damage(folder: Target, tmp_path: Path) -> None:
+def test_a_missing_or_wrong_key_fails_without_marking_the_backup_damaged(
+    folder: Target, tmp_path: Path
+) -> None:
     """-older skips damaged backups."""
     with stand(folder) as here:
         made = here.back_up()
@@ -177,7 +180,7 @@ def test_an_unencrypted_backup_still_restores(folder: Target, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("at", [3, 40, 300_000])
-def test_a_changed_byte_is_damage(folder: Target, tmp_path: Path, at: int) -> None:
+def test_a_changed_byte_marks_the_backup_damaged(folder: Target, tmp_path: Path, at: int) -> None:
     with stand(folder) as here:
         made = here.back_up()
         stored = bytearray(content(folder, f"{made.name}.db"))
@@ -196,7 +199,9 @@ def test_a_changed_byte_is_damage(folder: Target, tmp_path: Path, at: int) -> No
         ("truncate_to", 1000, "1000 bytes"),
     ],
 )
-def test_a_backup_that_the_target_does_not_keep_does_not_count(fault, value, reason, tmp_path):
+def test_a_backup_that_the_target_rejects_or_truncates_is_not_committed(
+    fault, value, reason, tmp_path
+):
     sent = snapshot_like(20_000_000)  # more than the sockets hold
     with file_server(tmp_path) as server:
         target = target_of(access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN))
@@ -210,8 +215,8 @@ def test_a_backup_that_the_target_does_not_keep_does_not_count(fault, value, rea
             assert BackupRepository(target, CLUSTER, lambda: NOW).catalogue().backups == ()
 
 
-def test_a_snapshot_that_changed_on_the_way_does_not_count(folder: Target) -> None:
-    """Nobody without the private key could find that out later."""
+def test_a_snapshot_changed_in_transit_fails_verification(folder: Target) -> None:
+    """After encryption, the change could only be detected with the private key."""
     with stand(folder) as here:
         prepared = here.prepare()
         send(prepared, snapshot_like(len(SNAPSHOT) - 1))
@@ -229,7 +234,7 @@ def test_an_upload_that_breaks_off_leaves_nothing(folder: Target) -> None:
         assert folder.files() == ()
 
 
-def test_the_url_is_good_for_one_upload_of_one_backup(folder: Target) -> None:
+def test_an_upload_url_is_rejected_once_replaced_used_or_expired(folder: Target) -> None:
     small = snapshot_like(100)
     with stand(folder) as here:
         replaced, used = here.prepare(), here.prepare()
@@ -248,7 +253,7 @@ def test_an_upload_may_take_longer_than_other_requests(folder: Target) -> None:
         def slowly() -> Iterator[bytes]:
             yield SNAPSHOT[:1000]
             with socket.create_connection(("127.0.0.1", here.port)) as silent:
-                assert silent.recv(1) == b""  # it came later, and was cut
+                assert silent.recv(1) == b""  # this newer connection has already timed out
             yield SNAPSHOT[1000:]
 
         prepared = here.prepare()
@@ -258,7 +263,7 @@ def test_an_upload_may_take_longer_than_other_requests(folder: Target) -> None:
 
 @contextlib.contextmanager
 def recorded(port: int) -> Iterator[tuple[int, bytearray]]:
-    """A port that forwards one connection to `port`, and all bytes that pass in both directions."""
+    """Forward one connection to `port`.  Yield the listening port and all bytes that pass."""
     seen = bytearray()
 
     def copy(source: socket.socket, to: socket.socket) -> None:

@@ -1,4 +1,4 @@
-"""file:// where members run as somebody else than the scheduler."""
+"""file:// targets on shared folders, also with members and scheduler as different users."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ LIMITS = Limits(total=60.0)
 
 
 def target(url: str, cluster: str, user: str) -> Target:
-    """That of a scheduler whose members run as `user`."""
+    """Return the target of a scheduler whose members run as `user`."""
     given = ("-master=m:5050", f"-backup-url={url}", f"-mesos-user={user}")
     return setup_of([*given, f"-cluster-name={cluster}"]).backups.open_target()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may act as another user")
-def test_members_can_write_to_a_folder_that_a_scheduler_of_root_made(tmp_path) -> None:
-    """And where they may not, it is said whom they run as."""
+def test_members_can_write_to_a_folder_created_by_a_root_scheduler(tmp_path) -> None:
+    """If they lack permission, the error names their user."""
     for folder in (tmp_path, *tmp_path.parents[:-2]):
         folder.chmod(0o755)
     before = os.umask(0o077)
@@ -49,8 +49,8 @@ def test_members_can_write_to_a_folder_that_a_scheduler_of_root_made(tmp_path) -
     assert (written.read_bytes(), written.parent.stat().st_mode & 0o777) == (b"x", 0o700)
 
 
-def test_an_agent_that_does_not_share_the_folder_makes_none_of_its_own(tmp_path) -> None:
-    """It would keep each snapshot on its own disk, where nobody finds or deletes it."""
+def test_an_agent_without_the_shared_folder_does_not_create_it(tmp_path) -> None:
+    """Snapshots would stay on the agent's own disk, and never be listed or deleted."""
     way = target(f"file://{tmp_path}/mounted", "demo", "").prepare_upload(
         "x.db", size=1, seconds=1.0
     )
@@ -60,7 +60,7 @@ def test_an_agent_that_does_not_share_the_folder_makes_none_of_its_own(tmp_path)
     assert not (tmp_path / "mounted").exists()
 
 
-def test_a_folder_of_a_windows_server_will_do(tmp_path, monkeypatch) -> None:
+def test_an_smb_folder_works_without_directory_fsync(tmp_path, monkeypatch) -> None:
     """Linux refuses fsync of a folder that is mounted by SMB."""
     sync = os.fsync
 
@@ -75,9 +75,10 @@ def test_a_folder_of_a_windows_server_will_do(tmp_path, monkeypatch) -> None:
     assert shared.files() == ("x.json",)
 
 
-def test_a_folder_whose_server_is_gone_is_told_of(tmp_path, monkeypatch) -> None:
-    """NFS has whoever asks wait until it is back, and nobody would hear that there are no backups.
-    One thread waits there, however often it is tried."""
+def test_listing_a_hung_nfs_folder_times_out_and_blocks_only_one_thread(
+    tmp_path, monkeypatch
+) -> None:
+    """NFS blocks callers until its server is back, so missing backups would go unreported."""
     back, asked, scan = threading.Event(), [], os.scandir
 
     def as_with_nfs(folder):

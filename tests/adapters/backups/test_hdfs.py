@@ -1,6 +1,6 @@
-"""HDFS as it is in the field: several NameNodes, HttpFS, tokens that expire, folders of any size.
+"""HDFS in production setups: several NameNodes, HttpFS, expiring tokens and large folders.
 
-The servers speak as Hadoop's source and documentation say; they are not Hadoop.
+The servers are stand-ins that follow Hadoop's source and documentation.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ SENT = snapshot_like(300_000)
 
 @define
 class Ways:
-    """What the NameNodes of a test have in common."""
+    """The state that the NameNodes of a test share."""
 
     standby: set[int] = field(factory=set)
-    """Ports of those that are not active."""
+    """The ports of the standby NameNodes."""
     tokens: set[str] = field(factory=set)
-    """Those that are good; without any, nobody has to show one."""
+    """The valid delegation tokens.  If empty, no token is required."""
     renewed: list[str] = field(factory=list)
 
 
 class NameNode(WebHdfsHandler):
-    """One of several, or one that wants tokens."""
+    """A NameNode that can be a standby or require delegation tokens."""
 
     ways: ClassVar[Ways]
 
@@ -57,7 +57,7 @@ class NameNode(WebHdfsHandler):
 
 
 class HttpFs(WebHdfsHandler):
-    """Gives content itself, is its own DataNode, and does not rename onto a file."""
+    """Imitates HttpFS, which is its own DataNode and does not rename onto an existing file."""
 
     def give(self) -> None:
         if self.query["op"] == ["OPEN"]:
@@ -82,7 +82,7 @@ class HttpFs(WebHdfsHandler):
 
 @pytest.fixture
 def namenodes(tmp_path: Path) -> Iterator[list[FileServer]]:
-    """Two of one file system."""
+    """Yield two NameNodes of one file system."""
     NameNode.ways = Ways()
     with ExitStack() as stack:
         yield [stack.enter_context(file_server(tmp_path / "hdfs", NameNode)) for _ in range(2)]
@@ -94,7 +94,7 @@ def address(*servers: FileServer) -> str:
 
 
 def goes_round(target: Target, file: str) -> None:
-    """A snapshot is sent, listed, read and deleted."""
+    """Assert that a snapshot can be uploaded, listed, read and deleted."""
     way = target.prepare_upload(file, size=len(SENT), seconds=60.0)
     target.finish(file, way, send(iter([SENT]), len(SENT), way, LIMITS))
     assert file in target.files()
@@ -108,7 +108,7 @@ def goes_round(target: Target, file: str) -> None:
 
 @pytest.mark.usefixtures("quick_retries")
 def test_whichever_namenode_is_active_is_found(namenodes: list[FileServer]) -> None:
-    """Also when another one becomes active; when none is, each is told with what it says."""
+    """This holds after a failover.  If none is active, the error has each NameNode's response."""
     first, second = (server.server_address[1] for server in namenodes)
     target = target_of(access(address(*namenodes)))
     for standby in ({first}, {second}, {first}):
@@ -120,12 +120,12 @@ def test_whichever_namenode_is_active_is_found(namenodes: list[FileServer]) -> N
     assert all(f"127.0.0.1:{port}: StandbyException" in str(caught.value) for port in standbys)
 
 
-def test_a_namenode_that_is_gone_is_no_matter(namenodes: list[FileServer]) -> None:
+def test_an_unreachable_namenode_is_skipped(namenodes: list[FileServer]) -> None:
     place = address(namenodes[0]).replace("@", f"@127.0.0.1:{free_port()},")
     goes_round(target_of(access(place)), "x.db")
 
 
-def test_httpfs_stands_in_for_all(tmp_path: Path) -> None:
+def test_httpfs_works_as_a_target(tmp_path: Path) -> None:
     with file_server(tmp_path / "hdfs", HttpFs) as server:
         goes_round(target_of(access(address(server))), "x.db")
 
@@ -133,7 +133,7 @@ def test_httpfs_stands_in_for_all(tmp_path: Path) -> None:
 def test_tokens_are_renewed_and_new_ones_taken_from_the_file(
     namenodes: list[FileServer], tmp_path: Path
 ) -> None:
-    """While a scheduler runs."""
+    """The scheduler needs no restart."""
     file = tmp_path / "token"
     file.write_text("first")
     NameNode.ways.tokens = {"first"}
@@ -148,7 +148,7 @@ def test_tokens_are_renewed_and_new_ones_taken_from_the_file(
         TargetFailed, match="is expired; put a new token into -backup-credentials-f"
     ):
         target.files()
-    file.write_text("")  # is being written
+    file.write_text("")  # the file is being rewritten
     with pytest.raises(TargetFailed, match="is expired"):
         target.files()
     file.write_text("second\n")
@@ -157,8 +157,8 @@ def test_tokens_are_renewed_and_new_ones_taken_from_the_file(
 
 
 @pytest.mark.parametrize("count", [4_000, 20_000])
-def test_a_folder_may_have_any_number_of_files(tmp_path: Path, count: int) -> None:
-    """As long as the answer is, it is read as it comes."""
+def test_a_folder_with_thousands_of_files_is_listed_completely(tmp_path: Path, count: int) -> None:
+    """The response is streamed, so its length is not limited."""
 
     class Many(WebHdfsHandler):
         def list(self) -> None:
@@ -171,7 +171,7 @@ def test_a_folder_may_have_any_number_of_files(tmp_path: Path, count: int) -> No
 
 
 def status(name: str) -> dict[str, object]:
-    """With all that a NameNode tells of a file."""
+    """Return a FileStatus with all the fields that a NameNode sends."""
     return {
         "accessTime": 1320171722771,
         "blockSize": 33554432,
@@ -189,8 +189,7 @@ def status(name: str) -> dict[str, object]:
     }
 
 
-def test_an_address_that_is_no_webhdfs_says_so(tmp_path: Path) -> None:
-    """Such as a web server at the same port."""
+def test_an_html_response_is_reported_as_invalid_webhdfs(tmp_path: Path) -> None:
 
     class Web(WebHdfsHandler):
         def give(self) -> None:

@@ -1,6 +1,6 @@
 """Targets behind HTTPS_PROXY, for the scheduler and for executors.
 
-`localhost.pem` is a certificate with its key, made for these tests: it proves nothing to anybody.
+`localhost.pem` is a certificate with its key.  Only tests trust it, so it is not a secret.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WHO = "me:p@ss"
 
 
 class Tunnel(socketserver.StreamRequestHandler):
-    """Takes CONNECT, from those who show a password, and passes bytes on to the one server."""
+    """Handles CONNECT: checks the password, then relays bytes to and from the backend."""
 
     server: Proxy
 
@@ -54,7 +54,7 @@ class Tunnel(socketserver.StreamRequestHandler):
 
 
 class Proxy(socketserver.ThreadingTCPServer):
-    """Leads every name to `behind`."""
+    """A proxy that connects every host name to the address `behind`."""
 
     def __init__(self, behind: tuple[str, int]) -> None:
         super().__init__(("127.0.0.1", 0), Tunnel)
@@ -84,7 +84,7 @@ def proxy(server: FileServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy
     proxy.server_close()
 
 
-def test_scheduler_and_executors_go_through_it(proxy: Proxy) -> None:
+def test_scheduler_and_executors_use_the_proxy(proxy: Proxy) -> None:
     target = target_of(access(f"https://{NAME}/etcd", TOKEN, UPLOAD_TOKEN))
     sent = snapshot_like(300_000)
     way = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
@@ -111,10 +111,9 @@ def test_virtual_addressing_names_the_bucket_in_the_host(proxy: Proxy, server: F
     assert [line.partition("?")[0] for line in server.requests] == ["GET /", "PUT /etcd/demo/x.db"]
 
 
-def test_what_is_near_is_reached_directly(
+def test_no_proxy_hosts_and_plain_http_urls_bypass_the_proxy(
     proxy: Proxy, server: FileServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What NO_PROXY names, and every http:// address."""
     monkeypatch.setenv("NO_PROXY", "example.org,127.0.0.1")
     port = server.server_address[1]
     target_of(access(f"https://127.0.0.1:{port}/etcd", TOKEN)).write("x.json", b"{}")
@@ -125,7 +124,7 @@ def test_what_is_near_is_reached_directly(
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_a_proxy_that_refuses_is_told_of_without_a_password(
+def test_a_proxy_refusal_is_reported_without_the_password(
     proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HTTPS_PROXY", f"http://me:planted@127.0.0.1:{proxy.server_address[1]}")

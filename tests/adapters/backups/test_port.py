@@ -1,4 +1,4 @@
-"""What the core asks of a target, asked of one that may fail."""
+"""BackupPort runs the core's commands against a target that may fail."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ OPEN = PrepareUpload(origin=ORIGIN, generation=1, epoch=2, size=len(SENT), secon
 
 
 class Scheduler:
-    """The port, and what it answers."""
+    """Submits commands to a BackupPort and collects its events."""
 
     def __init__(self, server: FileServer) -> None:
         self.place = access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN)
@@ -79,7 +79,7 @@ class Scheduler:
         return event.catalogue
 
     def backed_up(self) -> Manifest:
-        """One that counts."""
+        """Upload and commit a backup, and return its manifest."""
         way = self.opened()
         counted = self.asks(counting(way, send(way.way, SENT)))
         assert isinstance(counted, BackupVerified), counted
@@ -88,6 +88,7 @@ class Scheduler:
 
 
 def counting(opened: UploadPrepared, tags: tuple[str, ...]) -> VerifyBackup:
+    """Return the command that verifies and commits this upload of SENT."""
     manifest = Manifest(
         name=opened.name,
         cluster=CLUSTER,
@@ -118,8 +119,7 @@ def scheduler(server: FileServer) -> Iterator[Scheduler]:
     made.port.close()
 
 
-def test_from_the_upload_target_to_a_backup_that_counts(scheduler: Scheduler) -> None:
-    """And to its end; another process sees the same."""
+def test_a_verified_backup_is_listed_until_it_is_deleted(scheduler: Scheduler) -> None:
     assert scheduler.catalogue().backups == ()
     first, second = scheduler.backed_up(), scheduler.backed_up()
     assert scheduler.catalogue().backups == (second, first)
@@ -137,7 +137,7 @@ def test_a_deletion_that_hangs_delays_no_backup(scheduler: Scheduler, server: Fi
     assert scheduler.catalogue().backups == (second,)
 
 
-def test_what_was_truncated_never_counts_and_the_next_one_does(
+def test_a_truncated_backup_is_not_committed_but_the_next_backup_is(
     scheduler: Scheduler, server: FileServer
 ) -> None:
     good = scheduler.backed_up()
@@ -168,15 +168,14 @@ def test_suspect_segments_are_marked_although_their_backup_is_damaged(scheduler)
     assert log.extents(damaged.name) == ()
 
 
-def test_nothing_was_sent(scheduler: Scheduler) -> None:
-    """What the executor said it sent is not there."""
+def test_verification_fails_if_nothing_was_uploaded(scheduler: Scheduler) -> None:
     opened = scheduler.opened()
     assert "404" in scheduler.failure(counting(opened, ("tag",)))
     assert scheduler.catalogue().backups == ()
 
 
-def test_what_counts_is_not_abandoned_any_more(scheduler: Scheduler) -> None:
-    """Its being counted may have taken too long for the core, and come about all the same."""
+def test_abandoning_a_committed_backup_does_not_delete_it(scheduler: Scheduler) -> None:
+    """The commit may succeed after the core has stopped waiting for it."""
     way = scheduler.opened()
     counted = scheduler.asks(counting(way, send(way.way, SENT)))
     assert isinstance(counted, BackupVerified)
@@ -191,12 +190,12 @@ def test_a_target_that_could_not_be_opened_is_opened_again(scheduler: Scheduler)
     assert scheduler.backed_up().cluster == CLUSTER
 
 
-def test_credentials_that_are_refused(scheduler: Scheduler) -> None:
+def test_wrong_credentials_fail_commands_with_401(scheduler: Scheduler) -> None:
     scheduler.place = evolve(scheduler.place, secrets=("Bearer planted-wrong",))
     for command in (ReadCatalogue(), OPEN, DeleteBackup(name="x")):
         assert "refused with 401" in scheduler.failure(command)
 
 
-def test_a_port_that_was_closed_says_so(scheduler: Scheduler) -> None:
+def test_a_closed_port_rejects_commands(scheduler: Scheduler) -> None:
     scheduler.port.close()
     assert scheduler.failure(OPEN) == "the scheduler is closing"

@@ -44,7 +44,7 @@ WRITES = st.integers(0, 2)
 
 
 def picked(choices: list, pick: int, count: int = 1) -> list:
-    """Small numbers pick the newest."""
+    """Return up to `count` of `choices`.  A small `pick` selects the newest."""
     return choices[::-1][pick % max(1, len(choices)) :][:count]
 
 
@@ -69,7 +69,7 @@ class Reader:
         return plan_restore(self.view, Request(source=Source(at=moment), **asker))
 
     def latest(self, request: Request) -> Plan:
-        """As `restore -older` does."""
+        """Plan a restore that skips damaged backups, as `restore -older` does."""
         try:
             plan = plan_restore(self.view, request)
             list(plan.log.revisions(plan.base.revision, plan.revision))
@@ -88,13 +88,13 @@ class Reader:
 
     def check_time(self, cluster: Cluster, at: float, **asker: str) -> None:
         plan = self.plan(Moment(time=at), **asker)
-        # The plan says "as of" which earlier time it is, if the log cannot know more.
+        # If the log lacks the times of these writes, the plan names an earlier time.
         unwatched = any(since < at < until for since, until in cluster.unwatched)
         self.check(plan, cluster, cluster.revision_at(min(at, plan.at) if unwatched else at))
 
 
 def times_of(cluster: Cluster) -> set[float]:
-    """The times around each write and backup, and in idle periods."""
+    """Return times around each write and backup, and in idle periods."""
     events = [*(write.at for write in cluster.writes), *(b.taken_at for b in cluster.backups)]
     times = {at + offset for at in events for offset in (-INTERVAL / 2, -0.5, 0.5)}
     return {at for at in times if cluster.since < at < cluster.until}
@@ -128,7 +128,7 @@ class SharedRepository(RuleBasedStateMachine):
 
     @initialize(key=KEY, intervals=st.sampled_from((6, 0)), lost=st.sampled_from((set(), *LOSSES)))
     def bootstrap_both(self, key, intervals, lost):
-        """Random steps alone rarely damage the middle of a history."""
+        """Start both clusters and damage the middle of a history, which random steps rarely do."""
         for owner in ("production", "staging"):
             self._start(owner, key, origin=self._new_origin(), held={1: {}})
             self.write(owner, 2, stored=True)
@@ -204,7 +204,7 @@ class SharedRepository(RuleBasedStateMachine):
         how=st.sampled_from(("over living", "lost site", "uninstall", "other owner")),
     )
     def restore(self, owner, key, pick, writes, how):
-        """Repeated, this is a second try with another moment."""
+        """Restore a revision.  Repeating this rule models a second try with another moment."""
         old = self.running[owner].cluster
         sources = [c for c in self.clusters if (c.owner != owner) == (how == "other owner")]
         if how == "over living":
@@ -258,7 +258,8 @@ class SharedRepository(RuleBasedStateMachine):
         self._lose(picked(sorted(self.site.folder.glob("*.log/*")), pick))
 
     def _lose(self, segments: list[Path]) -> None:
-        """With their copies, because retention cannot know that it deletes the last one."""
+        """Delete segments with their copies: retention cannot know that it deletes the last
+        copy."""
         for segment in segments:
             for copy in self.site.folder.glob(f"*.log/{segment.name}"):
                 copy.unlink()
@@ -280,7 +281,7 @@ class SharedRepository(RuleBasedStateMachine):
     # Checks
 
     def _restorable(self, cluster: Cluster) -> set[int]:
-        """The revisions that the remaining files lead to."""
+        """Return the revisions that the remaining files can restore."""
         found = {b.revision for b in self._sound(cluster)}
         for after, last in sorted(self._segments(cluster)):
             found.update(range(min(found & {*range(after, last)}, default=last) + 1, last + 1))
@@ -327,7 +328,7 @@ class SharedRepository(RuleBasedStateMachine):
                 self._check_latest(reader, cluster)
 
     def _check_revisions(self, reader: Reader, cluster: Cluster) -> None:
-        """Exactly what the files allow is shown, and it restores."""
+        """Check that exactly the restorable revisions are shown, and that each restores."""
         shown = {n for w in reader.windows(cluster) for n in range(w.first, w.last + 1)}
         shown |= {backup.revision for backup in self._sound(cluster)}
         assert shown == self._restorable(cluster)
@@ -336,7 +337,7 @@ class SharedRepository(RuleBasedStateMachine):
             reader.check(plan, cluster, revision)
 
     def _check_times(self, reader: Reader, cluster: Cluster) -> None:
-        """A time that is shown restores.  Any other request is refused, or is right too."""
+        """Check that each shown time restores, and any other is refused or restores correctly."""
         shown = sorted(reader.shown_times(cluster))
         for at in shown:
             reader.check_time(cluster, at, origin=cluster.origin)
@@ -351,7 +352,7 @@ class SharedRepository(RuleBasedStateMachine):
                 self._check_without_record(reader, cluster, at)
 
     def _check_without_record(self, reader: Reader, cluster: Cluster, at: float) -> None:
-        """If the owner has only made copies of this cluster, no backup needs to be named."""
+        """Check that no backup needs to be named if the owner only has copies of this cluster."""
         try:
             reader.check_time(cluster, at, owner=cluster.owner)
         except NoSuchBackup as refusal:
@@ -362,7 +363,7 @@ class SharedRepository(RuleBasedStateMachine):
                 raise
 
     def _check_latest(self, reader: Reader, cluster: Cluster) -> None:
-        """Without a record, `latest` may be refused, but never skips the newest stored writes."""
+        """Check that `latest` has the newest stored writes.  Without a record it may be refused."""
         newest = max(self._restorable(cluster))
         if newest > min(cluster.held):
             reader.check(reader.latest(Request(origin=cluster.origin)), cluster, newest)
@@ -380,8 +381,8 @@ TestSharedRepository.settings = settings(
 
 
 @pytest.mark.parametrize("lost", LOSSES, ids=lambda lost: "".join(sorted(lost)))
-def test_damage_in_the_middle_of_a_history(lost):
-    """A short random run does not reach every kind."""
+def test_restores_stay_correct_after_damage_in_the_middle_of_a_history(lost):
+    """A short random run does not reach every kind of loss."""
     machine = SharedRepository()
     machine.bootstrap_both(key=None, intervals=6, lost=lost)
     machine.fail_drills(pick=3, count=1)

@@ -78,7 +78,7 @@ def content(target, file):
 
 
 @pytest.mark.parametrize("trouble", ["429", "503", "lost", "cut", "closed afterwards"])
-def test_any_single_request_may_fail(store, trouble):
+def test_operations_survive_the_failure_of_any_single_request(store, trouble):
     place, server = store
     target = target_of(place)
     for position in itertools.count():
@@ -149,7 +149,7 @@ def test_a_download_continues_where_it_broke(store, monkeypatch):
 
 
 def s3_listing(folder, page):
-    """The files in a bucket whose listings come from `page(query)`."""
+    """Return the files in a bucket whose listings come from `page(query)`."""
 
     class Bucket(Handler):
         def do_GET(self):  # noqa: N802

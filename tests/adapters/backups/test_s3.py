@@ -1,4 +1,4 @@
-"""S3 as it is in the field: other servers, buckets with rules of their own, busy stores."""
+"""S3 in production setups: other servers, buckets with special rules, and busy stores."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.real
 
 ROOT = Path(__file__).resolve().parents[3]
 PART = 5 * 1024 * 1024
-"""The least that S3 takes, but for the last one."""
+"""The smallest part size that S3 accepts, except for the last part."""
 LARGE = snapshot_like(2 * PART + 1000)
 NAME = f"20261122T204500Z-{origin_of('framework')}-g1-e1"
 
@@ -40,14 +40,14 @@ def front() -> Iterator[S3Front]:
 
 @pytest.fixture
 def place(front: S3Front, request: pytest.FixtureRequest) -> Access:
-    """A folder of its own, with a space in its name."""
+    """Return access to a folder for this test, with a space in its path."""
     folder = re.sub(r"\W", "-", request.node.name)
     return access(f"s3://{BUCKET}/a b/{folder}", f"{KEY}:{SECRET}", endpoint=front.endpoint)
 
 
 @pytest.fixture
 def in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What goes in parts at all goes in small ones."""
+    """Make multipart uploads start at the smallest size and use the smallest parts."""
     monkeypatch.setattr(s3, "ONE_PART_BYTES", PART)
     monkeypatch.setattr(s3, "SMALLEST_PARTS", PART)
 
@@ -58,15 +58,20 @@ def content(target: Target, file: str) -> bytes:
 
 
 def sent(way: UploadTarget, snapshot: bytes) -> tuple[str, ...]:
-    """As an executor sends it."""
+    """Upload `snapshot` as an executor does, and return the ETags."""
     blocks = (snapshot[at : at + 100_000] for at in range(0, len(snapshot), 100_000))
     return send(blocks, len(snapshot), way, LIMITS)
 
 
 @pytest.mark.usefixtures("in_parts")
-def test_uploads_in_parts_are_ended_without_being_listed(front: S3Front, place: Access) -> None:
-    """MinIO lists them by the object's exact name alone.  One that a scheduler has left when it
-    died is ended by the next one of its framework, and by no other."""
+def test_stale_multipart_uploads_are_aborted_without_listing_uploads(
+    front: S3Front, place: Access
+) -> None:
+    """MinIO lists uploads only by the object's exact name.
+
+    An upload that a dead scheduler left behind is aborted by the next scheduler of the same
+    framework, and by no other.
+    """
     target = target_of(place)
     left = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     theirs = NAME.replace(origin_of("framework"), origin_of("another"))
@@ -84,10 +89,10 @@ def test_uploads_in_parts_are_ended_without_being_listed(front: S3Front, place: 
 
 @pytest.mark.usefixtures("in_parts")
 @pytest.mark.parametrize("size", [1000, len(LARGE)])
-def test_a_bucket_with_object_lock_takes_everything(
+def test_a_bucket_with_object_lock_accepts_all_uploads(
     front: S3Front, place: Access, size: int
 ) -> None:
-    """Because everything that is put there comes with a checksum."""
+    """Object Lock requires a checksum on every PUT."""
     front.ways.object_lock = True
     backups = Backups(target_of(place))
     backups.target.write("x.json", b"{}")
@@ -98,7 +103,7 @@ def test_a_bucket_with_object_lock_takes_everything(
 
 @pytest.mark.usefixtures("in_parts")
 def test_a_bucket_that_forbids_deletes_takes_large_backups(front: S3Front, place: Access) -> None:
-    """Unfinished uploads are still aborted, and what cannot be deleted adds no requests."""
+    """Unfinished uploads are still aborted, and undeletable files add no requests."""
     front.ways.append_only = True
     target, requests = target_of(place), set()
     left = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
@@ -113,8 +118,8 @@ def test_a_bucket_that_forbids_deletes_takes_large_backups(front: S3Front, place
         sent(left, LARGE)
 
 
-def test_a_refusal_says_what_the_store_says(front: S3Front, place: Access) -> None:
-    """To the scheduler, and to an executor: the code, the message, and nothing else."""
+def test_errors_include_the_stores_code_and_message(front: S3Front, place: Access) -> None:
+    """This holds for the scheduler and for an executor."""
     target = target_of(place)
     way = target.prepare_upload(f"{NAME}.db", size=1000, seconds=60.0)
     front.ways.object_lock = True
@@ -127,8 +132,7 @@ def test_a_refusal_says_what_the_store_says(front: S3Front, place: Access) -> No
 
 
 @pytest.mark.usefixtures("in_parts")
-def test_a_store_that_is_busy_for_a_moment_costs_no_backup(front: S3Front, place: Access) -> None:
-    """A part that it has read to its end and refused is sent again, as it was."""
+def test_a_part_refused_by_a_busy_store_is_sent_again(front: S3Front, place: Access) -> None:
     target = target_of(place)
     way = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     front.ways.busy = 1
@@ -137,11 +141,10 @@ def test_a_store_that_is_busy_for_a_moment_costs_no_backup(front: S3Front, place
 
 
 @pytest.mark.usefixtures("in_parts")
-def test_a_snapshot_that_turns_out_to_be_bad_is_not_sent_to_its_end(
+def test_a_bad_snapshot_or_a_refused_part_stops_a_multipart_upload(
     front: S3Front, place: Access
 ) -> None:
-    """What was wrong is told, although parts are read while others are sent; and so it is when the
-    target refuses one."""
+    """The error names the cause, although parts are read while others are being sent."""
     target = target_of(place)
     way = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
 
@@ -158,8 +161,9 @@ def test_a_snapshot_that_turns_out_to_be_bad_is_not_sent_to_its_end(
 
 
 @pytest.mark.usefixtures("in_parts")
-def test_putting_parts_together_may_take_long(front: S3Front, place: Access) -> None:
-    """Longer than any other answer."""
+def test_completing_a_multipart_upload_may_exceed_the_usual_timeout(
+    front: S3Front, place: Access
+) -> None:
     target = target_of(place)
     way = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     tags = sent(way, LARGE)
@@ -169,7 +173,7 @@ def test_putting_parts_together_may_take_long(front: S3Front, place: Access) -> 
 
 
 def test_the_region_is_found_as_the_aws_tools_find_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody is asked for it."""
+    """Finding it takes no request."""
     monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
     assert s3.resolve_account("", "", KEY, SECRET).region == "eu-west-1"
     monkeypatch.setenv("AWS_REGION", "eu-central-1")
@@ -181,10 +185,10 @@ def test_the_region_is_found_as_the_aws_tools_find_it(monkeypatch: pytest.Monkey
     assert s3.resolve_account("", "us-west-2", KEY, SECRET).region == "us-west-2"
 
 
-def test_a_file_of_the_aws_tools_that_they_cannot_read_is_named(
+def test_an_unparsable_aws_credentials_file_is_named_in_the_error(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Notepad's mark at the start is enough for that."""
+    """Notepad's byte-order mark is enough to make the file unparsable."""
     saved = tmp_path / "credentials"
     saved.write_text(f"\ufeff[default]\naws_access_key_id={KEY}\naws_secret_access_key={SECRET}\n")
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(saved))
@@ -195,10 +199,10 @@ def test_a_file_of_the_aws_tools_that_they_cannot_read_is_named(
 
 
 @pytest.mark.usefixtures("in_parts")
-def test_the_documented_policy_allows_what_is_asked_and_nothing_more(
+def test_the_documented_policy_allows_exactly_the_actions_used(
     front: S3Front, place: Access
 ) -> None:
-    """In the life of a backup: taken in one part and in several, given up, read, deleted."""
+    """This covers single and multipart uploads, and abandoning, reading and deleting them."""
     target = target_of(place)
     for size in (1000, len(LARGE)):
         abandoned = target.prepare_upload("x.db", size=size, seconds=60.0)
@@ -227,17 +231,17 @@ OF_THE_KEY = {
     "s3:PutObject": ("kms:GenerateDataKey", "kms:Decrypt"),
     "s3:GetObject": ("kms:Decrypt",),
 }
-"""What AWS asks for in a bucket with a KMS key: also to decrypt, as it joins the parts."""
+"""The KMS permissions that each S3 action needs.  Joining the parts of an upload decrypts them."""
 
 
 def documented(action: str) -> str:
-    """The first policy in docs/reference/backups.md that has actions of that service."""
+    """Return the first policy in docs/reference/backups.md that contains `action`."""
     text = (ROOT / "docs" / "reference/backups.md").read_text()
     return next(block for block in re.findall(r"```json\n(.*?)```", text, re.S) if action in block)
 
 
 def policy(bucket: str, prefix: str) -> list[dict[str, object]]:
-    """The statements for that bucket and prefix."""
+    """Return the documented S3 policy's statements, adapted to this bucket and prefix."""
     found = documented("s3:")
     found = found.replace("my-bucket", bucket).replace("etcd/*", f"{prefix}/*")
     statements: list[dict[str, object]] = json.loads(found)["Statement"]
@@ -249,7 +253,7 @@ def _listed(value: object) -> list[str]:
 
 
 def _patterns(statement: dict[str, object]) -> list[str]:
-    """Of keys; for a listing, of the prefix that is listed."""
+    """Return the key patterns that the statement allows, or the prefix patterns for a listing."""
     if "Condition" in statement:
         return _listed(statement["Condition"]["StringLike"]["s3:prefix"])  # type: ignore[index]
     start = f"arn:aws:s3:::{BUCKET}/"

@@ -1,4 +1,4 @@
-"""What botocore's own clients do, and signing alone does not: try again, renew, find the region."""
+"""The S3 target retries, renews credentials and finds endpoints as botocore's clients do."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from etcdmesos.protocol.orders import Means, UploadTarget
 from tests.adapters.backups.places import LIMITS
 
 PUTS: list[str] = []
-"""The MD5 that each came with."""
+"""The Content-MD5 header of each PUT."""
 SIGNED_BY: list[str] = []
-"""The key of each that was signed in its header."""
+"""The access key of each PUT that had an Authorization header."""
 REFUSALS: list[str] = []
-"""The codes with which the next ones are refused."""
+"""The error codes with which to refuse the next PUTs."""
 
 
 class Store(BaseHTTPRequestHandler):
-    """Refuses what it read to its end, by a 400."""
+    """Reads each PUT completely, and refuses it with 400 while REFUSALS has codes."""
 
     def do_PUT(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
@@ -59,8 +59,8 @@ def store() -> Iterator[str]:
         server.shutdown()
 
 
-def test_what_s3_refuses_for_the_moment_is_sent_again(store: str) -> None:
-    """Whatever the status; and each part has its MD5, also the largest that S3 takes."""
+def test_a_part_is_sent_again_after_a_transient_s3_error(store: str) -> None:
+    """The error code decides, not the status.  Parts have an MD5 even at the largest part size."""
     PUTS.clear()
     REFUSALS[:] = ["RequestTimeout", "BadDigest"]
     way = UploadTarget(means=Means.PUT, parts=(f"{store}/b/x",), part_bytes=s3.MAX_PART_BYTES)
@@ -70,7 +70,7 @@ def test_what_s3_refuses_for_the_moment_is_sent_again(store: str) -> None:
 
 @pytest.fixture
 def aws(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The folder with `config` and `credentials` of the AWS tools."""
+    """Return the folder for the AWS tools' `config` and `credentials` files."""
     monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
@@ -79,10 +79,7 @@ def aws(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_keys_that_were_changed_in_the_file_of_the_aws_tools_are_taken(
-    store: str, aws: Path
-) -> None:
-    """As those of -backup-credentials-file are."""
+def test_changed_keys_in_the_aws_credentials_file_are_used(store: str, aws: Path) -> None:
 
     def signed_by(key: str) -> str:
         text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n"
@@ -96,10 +93,10 @@ def test_keys_that_were_changed_in_the_file_of_the_aws_tools_are_taken(
     assert [signed_by("first"), signed_by("second")] == ["first", "second"]
 
 
-def test_keys_that_are_changed_during_an_upload_are_taken(
+def test_keys_that_change_during_an_upload_are_used(
     store: str, aws: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What a cron job writes there ends after an hour, whatever is under way."""
+    """Keys that a cron job writes expire after an hour, even during an upload."""
 
     def write(key: str) -> None:
         text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n"
@@ -119,16 +116,20 @@ def test_keys_that_are_changed_during_an_upload_are_taken(
     "config",
     ["credential_process = sh -c 'echo planted >&2; exit 1'", "role_arn = a\nsource_profile = b"],
 )
-def test_aws_tools_that_get_no_credentials_are_told_of_in_a_line(aws: Path, config: str) -> None:
-    """As when a login has expired.  What they were answered may be a secret."""
+def test_a_failed_credential_provider_is_reported_without_its_output(
+    aws: Path, config: str
+) -> None:
+    """This happens when a login has expired.  The output may contain a secret."""
     (aws / "config").write_text(f"[default]\n{config}\n")
     with pytest.raises(TargetFailed, match="`aws sts get-caller-identity`") as refused:
         s3.resolve_account("", "eu-west-1", "", "")
     assert "planted" not in str(refused.value)
 
 
-def test_a_token_lasts_as_long_as_the_upload(store: str, aws: Path) -> None:
-    """Of a role: what is signed with one is worth nothing after its end."""
+def test_a_session_token_is_renewed_if_it_would_expire_during_the_upload(
+    store: str, aws: Path
+) -> None:
+    """A presigned URL expires with the role's token that signed it."""
     answer = aws / "answer.json"
     (aws / "config").write_text(f"[default]\ncredential_process = cat {answer}\n")
 
@@ -157,13 +158,12 @@ def test_a_token_lasts_as_long_as_the_upload(store: str, aws: Path) -> None:
         ("https://[fd00::80]", "https://[fd00::80]"),
     ],
 )
-def test_a_server_is_asked_by_the_host_that_was_signed(given: str, asked: str) -> None:
-    """Or it says SignatureDoesNotMatch."""
+def test_the_endpoint_is_normalized_to_match_the_signed_host(given: str, asked: str) -> None:
+    """Otherwise the server responds with SignatureDoesNotMatch."""
     assert s3.resolve_account(given, "eu-west-1", "k", "s").endpoint == asked
 
 
-def test_every_region_has_its_domain() -> None:
-    """As botocore knows them."""
+def test_every_regions_endpoint_has_the_domain_that_botocore_lists() -> None:
     partitions = Session().get_data("partitions")["partitions"]
     regions = {name: one["outputs"]["dnsSuffix"] for one in partitions for name in one["regions"]}
     assert len(regions) > 30

@@ -91,7 +91,7 @@ def add_logs(aws, log, backups, kept):
     return segments
 
 
-def test_deleted_backups_cost_no_listing_each_and_hide_no_segment(aws, place):
+def test_many_deleted_logs_need_few_requests_and_hide_no_segment(aws, place):
     log = ChangeLog(target_of(place))
     segments = add_logs(aws, log, 2000, kept={0: 1, 700: PAGE + 1, 701: 2, 1300: 3})
     folders = list(log.folders())

@@ -41,7 +41,7 @@ def content(target: Target, file: str) -> bytes:
         return b"".join(blocks)
 
 
-def test_a_path_is_not_deleted_as_a_subfolder(place: Access) -> None:
+def test_delete_folder_rejects_anything_but_a_subfolder_name(place: Access) -> None:
     target = target_of(place)
     target.write("a.json", b"top")
     for name in ("", ".", "..", "a/b"):
@@ -108,7 +108,7 @@ def test_s3_lists_many_logs_with_one_request(behind_front: tuple[Target, S3Front
     assert len(front.ways.asked) == 1
 
 
-def test_s3_that_hides_missing_keys_and_deletes_only_one_at_a_time(
+def test_delete_folder_works_on_s3_without_bulk_delete_or_404s(
     behind_front: tuple[Target, S3Front],
 ) -> None:
     target, front = behind_front

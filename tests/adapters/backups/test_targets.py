@@ -71,7 +71,7 @@ def manifest(name: str, sent: bytes, **changes: object) -> Manifest:
 
 
 def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifest:
-    """One that counts."""
+    """Upload and commit `sent` as a backup, and return its manifest."""
     name = repository.new_name(ORIGIN, 1, 1)
     file = name + ".db"
     way = target.prepare_upload(file, size=len(sent), seconds=60.0)
@@ -81,8 +81,8 @@ def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifes
     return made
 
 
-def test_what_is_sent_after_it_was_abandoned_is_found_and_deleted(target: Target) -> None:
-    """By an executor that the scheduler could not reach."""
+def test_a_late_upload_of_an_abandoned_backup_is_unfinished_and_deletable(target: Target) -> None:
+    """An executor that the scheduler could not reach may still upload."""
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
     way = target.prepare_upload(name + ".db", size=1000, seconds=60.0)
@@ -93,7 +93,7 @@ def test_what_is_sent_after_it_was_abandoned_is_found_and_deleted(target: Target
     assert target.files() == ()
 
 
-def test_a_backup_counts_once_it_was_read_back(target: Target) -> None:
+def test_a_verified_backup_is_listed_in_the_catalogue(target: Target) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     made = backup(target, repository, snapshot_like(100_000))
     for reader in (repository, BackupRepository(target, CLUSTER, lambda: NOW)):
@@ -102,7 +102,7 @@ def test_a_backup_counts_once_it_was_read_back(target: Target) -> None:
         assert catalogue.unfinished == ()
 
 
-def test_a_snapshot_without_a_manifest_does_not_count(target: Target) -> None:
+def test_a_snapshot_without_a_manifest_is_listed_as_unfinished(target: Target) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
     send(target.prepare_upload(name + ".db", size=1000, seconds=60.0), snapshot_like(1000))
@@ -113,7 +113,9 @@ def test_a_snapshot_without_a_manifest_does_not_count(target: Target) -> None:
 
 
 @pytest.mark.parametrize("wrong", ["truncated", "changed", "another"])
-def test_what_comes_back_otherwise_never_counts(target: Target, wrong: str) -> None:
+def test_a_snapshot_that_reads_back_differently_is_not_committed(
+    target: Target, wrong: str
+) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     sent = snapshot_like(100_000)
     stored = {
@@ -129,7 +131,7 @@ def test_what_comes_back_otherwise_never_counts(target: Target, wrong: str) -> N
     assert repository.catalogue().backups == ()
 
 
-def test_deleting_a_backup_leaves_nothing_of_it(target: Target) -> None:
+def test_deleting_a_backup_removes_its_files_and_no_others(target: Target) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     made = backup(target, repository, snapshot_like(1000))
     target.write("operators-own.txt", b"mine")
@@ -138,7 +140,7 @@ def test_deleting_a_backup_leaves_nothing_of_it(target: Target) -> None:
     assert target.files() == ("operators-own.txt",)
 
 
-def test_a_manifest_that_says_nonsense_is_not_counted_and_not_touched(target: Target) -> None:
+def test_a_backup_with_an_invalid_manifest_is_neither_usable_nor_unfinished(target: Target) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
     target.write(name + ".db", snapshot_like(100))
@@ -158,7 +160,9 @@ def test_clusters_do_not_see_each_other(place: Access, target: Target) -> None:
 
 
 @pytest.mark.parametrize("place", ["s3"], indirect=True)
-def test_large_ones_go_to_s3_in_parts(target: Target, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_snapshots_are_uploaded_to_s3_in_parts(
+    target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(s3, "ONE_PART_BYTES", 1)
     monkeypatch.setattr(s3, "SMALLEST_PARTS", 5 * 1024 * 1024)
     sent = snapshot_like(11 * 1024 * 1024)
@@ -176,6 +180,7 @@ def test_large_ones_go_to_s3_in_parts(target: Target, monkeypatch: pytest.Monkey
 
 
 def _refusal(place: Access) -> str:
+    """Return the one-line error with which a write to `place` fails."""
     target = target_of(place)
     with pytest.raises(TargetFailed) as caught:
         target.write("x.json", b"content")
@@ -184,7 +189,7 @@ def _refusal(place: Access) -> str:
     return said
 
 
-def test_wrong_credentials_are_refused_and_not_repeated(place: Access) -> None:
+def test_wrong_credentials_are_refused_and_not_shown_in_the_error(place: Access) -> None:
     host = place.url.host
     url, *secrets = {
         "s3": (str(place.url), f"{KEY}:planted-wrong"),
@@ -198,7 +203,7 @@ def test_wrong_credentials_are_refused_and_not_repeated(place: Access) -> None:
     assert place.url.scheme != "http" or "-backup-credentials-file" in said
 
 
-def test_nobody_there() -> None:
+def test_a_server_that_is_down_is_reported_as_connection_refused() -> None:
     port = free_port()
     for wrong in (
         access(f"s3://{BUCKET}", f"{KEY}:x", endpoint=f"http://127.0.0.1:{port}"),
@@ -208,8 +213,8 @@ def test_nobody_there() -> None:
         assert "connection refused" in _refusal(wrong)
 
 
-def test_a_server_that_has_moved_is_named() -> None:
-    """As where http:// leads to https://; what else stands in such an address may be a secret."""
+def test_a_redirect_is_reported_with_only_its_scheme_and_host() -> None:
+    """For example, http:// redirects to https://.  The rest of the URL may contain a secret."""
     moved = b"HTTP/1.1 301 \r\nLocation: https://store.test:8443/x?token=planted\r\n\r\n"
     with peer(answering(moved)) as url, pytest.raises(TargetFailed) as failed:
         target_of(access(f"{url}/x")).files()
@@ -218,8 +223,8 @@ def test_a_server_that_has_moved_is_named() -> None:
     )
 
 
-def test_a_page_to_log_in_at_is_no_empty_target() -> None:
-    """It comes with a 200, whatever is asked for; then there being no backup would be a lie."""
+def test_a_login_page_is_not_mistaken_for_an_empty_target() -> None:
+    """Such a page comes with status 200 for every request."""
     page = b"<html><body>Please log in</body></html>"
     answer = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(page), page)
     with peer(answering(answer)) as url:
@@ -234,13 +239,13 @@ def test_a_page_to_log_in_at_is_no_empty_target() -> None:
                 target_of(place).files()
 
 
-def test_a_server_that_makes_no_folders_needs_one() -> None:
-    """WebDAV's answer to a PUT into a folder that is not there."""
+def test_a_409_advises_creating_the_clusters_folder() -> None:
+    """WebDAV responds with 409 to a PUT into a missing folder."""
     with peer(answering(b"HTTP/1.1 409 Conflict\r\nContent-Length: 4\r\n\r\nhtml")) as url:
         assert "create the cluster's folder first" in _refusal(access(f"{url}/x"))
 
 
-def test_an_index_that_cannot_be_read_is_not_an_empty_one(tmp_path: Path) -> None:
+def test_an_unparsable_index_is_an_error_and_is_not_overwritten(tmp_path: Path) -> None:
     with PLACES["http"](tmp_path) as place:
         target = target_of(place)
         target.write("a.json", b"one")
@@ -254,9 +259,12 @@ def test_an_index_that_cannot_be_read_is_not_an_empty_one(tmp_path: Path) -> Non
         assert index.read_bytes() == b"["
 
 
-def test_a_manifest_that_nobody_gives_us_hides_no_other(tmp_path: Path) -> None:
-    """Somebody copied a backup there as another user, or a rule of the store has archived it.  If
-    none can be read, credentials are what is wrong, and there being no backup would be a lie."""
+def test_a_forbidden_manifest_does_not_hide_other_backups(tmp_path: Path) -> None:
+    """The backup was copied there by another user, or archived by a lifecycle rule.
+
+    If no manifest is readable, the credentials are wrong, so the listing fails instead of being
+    empty.
+    """
     with file_server(tmp_path) as server:
         target = target_of(access(f"{server.url}/etcd", TOKEN))
         repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
@@ -274,7 +282,7 @@ def test_a_manifest_that_nobody_gives_us_hides_no_other(tmp_path: Path) -> None:
 
 
 def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog) -> None:
-    """A rule of the store archives each after a month, and they are looked at every hour."""
+    """A lifecycle rule may archive every backup after a month, and they are listed every hour."""
     repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
     for _ in range(3):
         made = backup(target, repository, snapshot_like(2000))
@@ -286,8 +294,8 @@ def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog)
 
 
 @pytest.mark.parametrize("left", [None, b"[", b"<html>"])
-def test_an_index_that_is_lost_is_made_anew(tmp_path: Path, left: bytes | None) -> None:
-    """Somebody has cleaned up there, or the disk was full: no backup is forgotten."""
+def test_a_lost_or_damaged_index_is_rebuilt(tmp_path: Path, left: bytes | None) -> None:
+    """No backup is forgotten after a manual cleanup or a full disk."""
     with PLACES["http"](tmp_path) as place:
         target_of(place).write("a.json", b"one")
         index = next(tmp_path.glob("*index.json"))
@@ -299,11 +307,10 @@ def test_an_index_that_is_lost_is_made_anew(tmp_path: Path, left: bytes | None) 
         assert json.loads(index.read_bytes()) == {"files": ["a.json", "b.json"]}
 
 
-def test_what_is_restored_comes_as_it_was_sent(
+def test_a_restore_delivers_the_uploaded_bytes_and_rejects_a_truncated_backup(
     target: Target, place: Access, tmp_path: Path
 ) -> None:
-    """Through the scheduler, to an executor without credentials: the one that is named, and the
-    newest; one that was cut short where it lies is refused by its name."""
+    """The scheduler relays the backup to an executor that has no credentials."""
     backups = Backups(target)
     older = backups.add(snapshot_like(500_000))
     newest = backups.add(sent := snapshot_like(3_000_000), revision=9)
@@ -323,8 +330,8 @@ def test_what_is_restored_comes_as_it_was_sent(
         assert here.sound(None, newest.name).name == older.name
 
 
-def test_a_clock_that_was_put_back_gives_no_name_twice(tmp_path: Path) -> None:
-    """What counts would be written over."""
+def test_a_backup_name_is_not_reused_after_the_clock_goes_back(tmp_path: Path) -> None:
+    """A committed backup would be overwritten."""
     target = DirectoryTarget(tmp_path / "backups")
     made = backup(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(1000))
     again = BackupRepository(target, CLUSTER, lambda: NOW)
@@ -332,8 +339,8 @@ def test_a_clock_that_was_put_back_gives_no_name_twice(tmp_path: Path) -> None:
     assert again.new_name(ORIGIN, 1, 1) > made.name
 
 
-def test_what_is_fetched_to_a_file_is_for_its_user_alone(tmp_path: Path) -> None:
-    """A snapshot holds everything that is in etcd.  What a killed one has left is in no way."""
+def test_a_fetched_snapshot_is_readable_only_by_its_owner(tmp_path: Path) -> None:
+    """A snapshot holds all of etcd's data.  A killed fetch's partial file does not interfere."""
     target = DirectoryTarget(tmp_path / "backups")
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     made = backup(target, repository, snapshot_like(1000))
@@ -343,8 +350,8 @@ def test_what_is_fetched_to_a_file_is_for_its_user_alone(tmp_path: Path) -> None
     assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_what_a_killed_executor_has_begun_is_found_and_deleted(tmp_path: Path) -> None:
-    """Its scheduler may have died with it, as in a power cut, so that nobody abandons it."""
+def test_a_killed_executors_partial_file_is_unfinished_and_deletable(tmp_path: Path) -> None:
+    """In a power cut the scheduler dies too, and never abandons the upload."""
     target = DirectoryTarget(tmp_path)
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
@@ -354,8 +361,8 @@ def test_what_a_killed_executor_has_begun_is_found_and_deleted(tmp_path: Path) -
     assert not list(tmp_path.iterdir())
 
 
-def test_a_folder_that_a_target_makes_is_for_its_user_alone(tmp_path: Path) -> None:
-    """A snapshot holds everything that is in etcd; a folder that was there stays as it was made."""
+def test_a_new_backup_folder_is_private_and_an_existing_one_keeps_its_mode(tmp_path: Path) -> None:
+    """A snapshot holds all of etcd's data."""
     new, old = tmp_path / "new", tmp_path / "old"
     old.mkdir(mode=0o755)
     for folder in (new, old):
@@ -363,8 +370,8 @@ def test_a_folder_that_a_target_makes_is_for_its_user_alone(tmp_path: Path) -> N
     assert (new.stat().st_mode & 0o777, old.stat().st_mode & 0o777) == (0o700, 0o755)
 
 
-def test_a_manifest_that_the_index_names_and_nobody_has_hides_no_other(tmp_path: Path) -> None:
-    """A scheduler was killed between the file and the index, or somebody deleted it by hand."""
+def test_an_indexed_but_missing_manifest_does_not_hide_other_backups(tmp_path: Path) -> None:
+    """A scheduler died between changing the file and the index, or an operator deleted the file."""
     with PLACES["http"](tmp_path) as place:
         target = target_of(place)
         repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)

@@ -1,4 +1,4 @@
-"""Live snapshots of a real etcd, streamed to every target; and targets that fail on the way."""
+"""Streaming a real etcd's snapshots to every kind of target, including targets that fail."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ WITHIN = 60.0
 def etcd(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[EtcdCluster]:
-    """One member with a few MiB."""
+    """Yield a one-member cluster with a few MiB of data."""
     with etcd_cluster(request.param, 1, tmp_path_factory.mktemp("etcd") / "e") as cluster:
         value = base64.b64encode(os.urandom(512 * 1024)).decode()
         for n in range(VALUES):
@@ -52,7 +52,7 @@ def etcd(
 
 
 class Executor:
-    """The adapter, and what it said."""
+    """An executor's upload adapter and the events that it emits."""
 
     def __init__(self, sandbox: Path) -> None:
         self.sandbox = sandbox
@@ -70,7 +70,7 @@ class Executor:
         self.port.submit(command)
 
     def end(self) -> Event:
-        """How it ended."""
+        """Wait for the next event that is not a progress report, and return it."""
         while True:
             event = self.said.get(timeout=WITHIN)
             if not isinstance(event, BackupMoved):
@@ -98,19 +98,20 @@ def server(tmp_path: Path) -> Iterator[FileServer]:
 
 
 def way_of(server: FileServer) -> tuple[Target, UploadTarget]:
+    """Return a target on `server`, and a prepared upload of FILE to it."""
     target = target_of(access(f"{server.url}/planted-path", TOKEN, UPLOAD_TOKEN))
     return target, target.prepare_upload(FILE, size=1, seconds=60.0)
 
 
-# It works
+# Successful uploads
 
 
 @pytest.mark.real
 @pytest.mark.parametrize("kind", sorted(PLACES))
-def test_what_arrives_is_a_snapshot_by_etcds_own_word(
+def test_etcds_own_tool_accepts_the_uploaded_snapshot(
     kind: str, etcd: EtcdCluster, executor: Executor, tmp_path: Path
 ) -> None:
-    """Whole, with every key, of the size and hash that were told."""
+    """The snapshot has the last revision, and the reported size and hash."""
     with PLACES[kind](tmp_path / "place") as place:
         target = target_of(place)
         way = target.prepare_upload(FILE, size=VALUES << 19, seconds=60.0)
@@ -171,11 +172,13 @@ def test_a_lagging_member_catches_up_before_its_snapshot(
 
 
 @pytest.mark.real
-def test_parts_are_as_long_as_the_upload_target_says(
+def test_parts_have_the_size_that_the_upload_target_specifies(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
-    """And only as many of them are used as are needed.  How many that are depends on how busy etcd
-    was: its file has free pages, too."""
+    """Only the necessary parts are used.
+
+    Their number varies, because etcd's file also has free pages.
+    """
     _, one = way_of(server)
     parts = tuple(f"{one.parts[0]}.{n:02}.db" for n in range(64))
     executor.send(etcd, evolve(one, parts=parts, part_bytes=1 << 20))
@@ -187,7 +190,7 @@ def test_parts_are_as_long_as_the_upload_target_says(
     assert len(sizes) == len(sent.tags) == -(-sent.size // (1 << 20))
 
 
-# It does not
+# Failed uploads
 
 
 @pytest.mark.real
@@ -201,10 +204,9 @@ def test_parts_are_as_long_as_the_upload_target_says(
         ("stall_after", 1 << 20, "no data was transferred for 3 s"),
     ],
 )
-def test_a_target_that_fails_gets_no_backup_and_the_next_one_is_whole(
+def test_a_target_fault_fails_the_upload_and_the_next_upload_succeeds(
     etcd: EtcdCluster, executor: Executor, server: FileServer, fault: str, amount: int, reason: str
 ) -> None:
-    """Whatever it does, in time."""
     target, way = way_of(server)
     setattr(server.faults, fault, amount)
     executor.send(etcd, way, idle_seconds=3.0 if fault == "stall_after" else WITHIN)
@@ -219,8 +221,8 @@ def test_a_target_that_fails_gets_no_backup_and_the_next_one_is_whole(
     BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
 
 
-def test_a_server_may_put_a_large_one_away_before_it_answers(server: FileServer) -> None:
-    """Some copy all of it to another disk, or into a store."""
+def test_the_response_to_a_large_upload_may_exceed_the_idle_timeout(server: FileServer) -> None:
+    """Some servers first copy the whole file to another disk or store."""
     _, way = way_of(server)
     server.faults.late = 2.0
     size = 80 * 1024 * 1024
@@ -230,10 +232,9 @@ def test_a_server_may_put_a_large_one_away_before_it_answers(server: FileServer)
 
 
 @pytest.mark.real
-def test_a_target_that_keeps_less_than_it_says_is_found_out(
+def test_reading_back_detects_a_silently_truncated_upload(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
-    """By reading back, which is why nothing counts before that."""
     target, way = way_of(server)
     server.faults.truncate_to = 1 << 20
     executor.send(etcd, way)
@@ -243,10 +244,9 @@ def test_a_target_that_keeps_less_than_it_says_is_found_out(
 
 
 @pytest.mark.real
-def test_one_that_is_stopped_ends_at_once(
+def test_a_stalled_upload_blocks_a_second_upload_and_can_be_stopped(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
-    """And the next may begin; one at a time."""
     _, way = way_of(server)
     server.faults.stall_after = 1 << 20
     executor.send(etcd, way, idle_seconds=WITHIN)
@@ -260,7 +260,7 @@ def test_one_that_is_stopped_ends_at_once(
 
 
 @pytest.mark.real
-def test_what_is_larger_than_the_upload_target_is_not_begun(
+def test_a_snapshot_too_large_for_the_target_is_not_sent(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
     _, way = way_of(server)
@@ -270,14 +270,18 @@ def test_what_is_larger_than_the_upload_target_is_not_begun(
 
 
 @pytest.mark.real
-def test_a_folder_that_cannot_be_written_to(etcd: EtcdCluster, executor: Executor) -> None:
+def test_upload_to_a_missing_folder_fails_and_names_the_folder(
+    etcd: EtcdCluster, executor: Executor
+) -> None:
     way = UploadTarget(means=Means.FILE, parts=("/proc/nobody/x.db",), part_bytes=1 << 40)
     executor.send(etcd, way)
     assert "writing to /proc/nobody: no such file or directory" in executor.failure()
 
 
 @pytest.mark.real
-def test_nobody_at_the_other_end(etcd: EtcdCluster, executor: Executor) -> None:
+def test_upload_to_a_closed_port_fails_with_connection_refused(
+    etcd: EtcdCluster, executor: Executor
+) -> None:
     url = f"http://127.0.0.1:{free_port()}/planted?planted"
     executor.send(etcd, UploadTarget(means=Means.PUT, parts=(url,), part_bytes=1 << 40))
     assert "connection refused" in executor.failure()
@@ -287,7 +291,7 @@ def test_nobody_at_the_other_end(etcd: EtcdCluster, executor: Executor) -> None:
 
 
 def keep(executor: Executor, content: bytes) -> Kept:
-    """A file in the sandbox, and what is known of it."""
+    """Save `content` as a snapshot in the sandbox, and return its description."""
     folder = executor.sandbox / "reseed" / "2"
     folder.mkdir(parents=True)
     (folder / "snapshot.db").write_bytes(content)
@@ -315,7 +319,7 @@ def test_a_kept_snapshot_is_sent_without_etcd(executor: Executor, server: FileSe
     assert (content.size, content.sha256) == (sent.size, sent.sha256)
 
 
-def test_a_kept_snapshot_that_has_changed_is_not_sent_to_its_end(
+def test_upload_of_a_changed_kept_snapshot_is_aborted(
     executor: Executor, server: FileServer
 ) -> None:
     _, way = way_of(server)
@@ -326,7 +330,7 @@ def test_a_kept_snapshot_that_has_changed_is_not_sent_to_its_end(
     assert FILE not in server.stored()
 
 
-def test_a_kept_snapshot_that_is_gone(executor: Executor, server: FileServer) -> None:
+def test_upload_of_a_missing_kept_snapshot_fails(executor: Executor, server: FileServer) -> None:
     _, way = way_of(server)
     kept = keep(executor, snapshot_like(1000))
     (executor.sandbox / kept.path).unlink()
@@ -335,7 +339,7 @@ def test_a_kept_snapshot_that_is_gone(executor: Executor, server: FileServer) ->
 
 
 @pytest.mark.real
-def test_a_busy_member_is_waited_for(
+def test_upload_waits_for_a_busy_member(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
     """Its status may take as long as any other part of the transfer."""

@@ -1,4 +1,4 @@
-"""A gRPC peer that answers one call with a stream, and may break off: HTTP/2 by h2."""
+"""A gRPC server, built on h2, that answers one call with a stream and may break it off."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ CHUNK = 16 * 1024
 
 @frozen(kw_only=True)
 class Answer:
-    """What is sent of it."""
+    """The response that the server sends."""
 
     headers: Mapping[str, str] = {":status": "200", "content-type": "application/grpc"}
     data: Iterable[bytes]
     trailers: Mapping[str, str] | None = field(factory=lambda: dict(GOOD))
-    """None: the connection ends without."""
+    """The gRPC trailers.  With None, the stream is never completed."""
     stays: bool = False
-    """It stays open instead."""
+    """Whether the server keeps the connection open after sending."""
 
 
 def framed(message: bytes) -> bytes:
-    """A gRPC message as it travels."""
+    """Return `message` with gRPC's frame header: no compression, and the length."""
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 
 def serving(answer: Answer) -> Callable[[socket.socket], None]:
-    """For `peer`: answers one request so."""
+    """Return a connection handler for `peer` that responds to one request with `answer`."""
 
     def serve(connection: socket.socket) -> None:
         http2 = H2Connection(H2Configuration(client_side=False, header_encoding="utf-8"))
         http2.initiate_connection()
         connection.sendall(http2.data_to_send())
-        while not any(isinstance(e, StreamEnded) for e in _heard(connection, http2)):
+        while not any(isinstance(e, StreamEnded) for e in _receive_events(connection, http2)):
             pass
         http2.send_headers(1, list(answer.headers.items()))
         for data in answer.data:
@@ -59,7 +59,7 @@ def serving(answer: Answer) -> Callable[[socket.socket], None]:
     return serve
 
 
-def _heard(connection: socket.socket, http2: H2Connection) -> list[object]:
+def _receive_events(connection: socket.socket, http2: H2Connection) -> list[object]:
     data = connection.recv(65536)
     if not data:
         raise ConnectionError
@@ -69,9 +69,10 @@ def _heard(connection: socket.socket, http2: H2Connection) -> list[object]:
 
 
 def _send(connection: socket.socket, http2: H2Connection, data: bytes) -> None:
+    """Send `data` on stream 1, waiting whenever the flow-control window is exhausted."""
     while data:
-        while not (room := http2.local_flow_control_window(1)):
-            _heard(connection, http2)
-        chunk, data = data[: min(room, CHUNK)], data[min(room, CHUNK) :]
+        while not (window := http2.local_flow_control_window(1)):
+            _receive_events(connection, http2)
+        chunk, data = data[: min(window, CHUNK)], data[min(window, CHUNK) :]
         http2.send_data(1, chunk)
         connection.sendall(http2.data_to_send())

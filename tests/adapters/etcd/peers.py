@@ -1,4 +1,4 @@
-"""Peers for the tests of this room: etcd through urllib, and servers that are no etcd."""
+"""Helpers for adapter tests: a minimal client for etcd's JSON gateway, and fake TCP servers."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-# Without the proxy that the environment may name.
+# This opener ignores proxy settings in the environment.
 _direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def post(url: str, path: str, request: dict[str, str]) -> dict[str, Any]:
-    """One call of the JSON gateway by other means than ours; its answer or complaint."""
+    """Call etcd's JSON gateway with urllib, and return the response body, even of an error."""
     body = json.dumps(request).encode()
     try:
-        answer = _direct.open(url + path, body, timeout=60)
+        response = _direct.open(url + path, body, timeout=60)
     except urllib.error.HTTPError as error:
-        answer = error
-    with answer:
-        result: dict[str, Any] = json.load(answer)
+        response = error
+    with response:
+        result: dict[str, Any] = json.load(response)
     return result
 
 
 @contextmanager
 def peer(serve: Callable[[socket.socket], None]) -> Iterator[str]:
-    """A TCP server that lets `serve` handle each connection, on a thread of its own."""
+    """Run a TCP server and yield its URL.  `serve` handles each connection in a new thread."""
     listener = socket.create_server(("127.0.0.1", 0))
 
     def handle(connection: socket.socket) -> None:
@@ -56,10 +56,12 @@ def peer(serve: Callable[[socket.socket], None]) -> Iterator[str]:
 
 
 def answering(answer: bytes) -> Callable[[socket.socket], None]:
+    """Return a connection handler for `peer` that responds with the raw bytes `answer`."""
+
     def serve(connection: socket.socket) -> None:
         connection.recv(65536)
         connection.sendall(answer)
-        # Closed with something unread, the connection would be reset and the answer lost.
+        # Closing with unread data would reset the connection and lose the response.
         connection.shutdown(socket.SHUT_WR)
         while connection.recv(65536):
             pass

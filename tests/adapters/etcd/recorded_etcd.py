@@ -1,5 +1,7 @@
-"""One real etcd whose history is recorded: its revisions by a watch, and its keys and hashes as it
-served them.  It shares no code with the snapshot writer."""
+"""Runs a real etcd and records its history, as the ground truth for the snapshot writer.
+
+Revisions come from a watch, and keys and hashes from etcd's own responses.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +22,11 @@ from tests.support.waiting import LIMIT, until
 
 ALL_KEYS = {1: b"\0", 2: b"\0"}
 _QUICK_ELECTION = ("--heartbeat-interval=5", "--election-timeout=50")
-_NEVER = 2**64 - 1
+_NEVER_COMPACTED = 2**64 - 1
 
 
 class Etcd:
-    """Calls by gRPC; fields have their numbers in rpc.proto."""
+    """A gRPC client that identifies fields by their numbers in rpc.proto."""
 
     def __init__(self, member: EtcdProcess) -> None:
         self.url = member.client_url
@@ -46,19 +48,20 @@ class Etcd:
         return self.call("KV/Range", {1: b"none"}).parts(1)[0].number(3)
 
     def keys(self) -> list[tuple]:
-        """Key, value, create revision, mod revision, version and lease of each key."""
+        """Return the key, value, create revision, mod revision, version and lease of each key."""
         return [
-            (one.text(1), one.text(5), *map(one.number, (2, 3, 4, 6)))
-            for one in self.call("KV/Range", ALL_KEYS).parts(2)
+            (kv.text(1), kv.text(5), *map(kv.number, (2, 3, 4, 6)))
+            for kv in self.call("KV/Range", ALL_KEYS).parts(2)
         ]
 
     def hash_at(self, revision: int = 0) -> tuple[int, int]:
-        """The compacted revision and the hash."""
-        answer = self.call("Maintenance/HashKV", {1: revision})
-        return 0 if answer.number(3) == _NEVER else answer.number(3), answer.number(2)
+        """Return the compacted revision, and the hash at `revision` (0 is the newest)."""
+        response = self.call("Maintenance/HashKV", {1: revision})
+        compacted = 0 if response.number(3) == _NEVER_COMPACTED else response.number(3)
+        return compacted, response.number(2)
 
     def lease(self, lease: int) -> int:
-        """Its granted TTL; 0 if it does not exist."""
+        """Return the lease's granted TTL, or 0 if it does not exist."""
         return self.call("Lease/LeaseTimeToLive", {1: lease}).number(4)
 
     def compact(self, revision: int) -> None:
@@ -72,20 +75,20 @@ class Etcd:
 
 @contextmanager
 def running(version: str, folder: Path, snapshot: Path | None = None, bump: int = 0):
-    """A new etcd: empty, or restored from `snapshot` by etcd's own tool."""
+    """Run a new etcd, either empty or restored from `snapshot` by etcd's own tool."""
     member = EtcdProcess(version, "m", folder)
     cluster = f"m={member.peer_url}"
     if snapshot:
-        old = version.startswith("3.4") and not bump
-        tool = binary(version, "etcdctl") if old else binary(VERSIONS[-1], "etcdutl")
+        use_etcdctl = version.startswith("3.4") and not bump
+        tool = binary(version, "etcdctl") if use_etcdctl else binary(VERSIONS[-1], "etcdutl")
         command = [
             *(tool, "snapshot", "restore", snapshot, f"--data-dir={member.folder}/data"),
             *("--name=m", f"--initial-cluster={cluster}"),
             f"--initial-advertise-peer-urls={member.peer_url}",
             *((f"--bump-revision={bump}", "--mark-compacted") if bump else ()),
         ]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT)
-        assert done.returncode == 0, done.stderr
+        result = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT)
+        assert result.returncode == 0, result.stderr
     member.start(cluster, options=_QUICK_ELECTION)
     try:
         until(lambda: not member.running or member.leader(), "etcd serves")
@@ -100,7 +103,7 @@ def running(version: str, folder: Path, snapshot: Path | None = None, bump: int 
 
 
 class Record:
-    """What `etcd` has been through since the record began."""
+    """The history of `etcd` since the recording began."""
 
     def __init__(self, etcd: Etcd, watch: Iterator[bytes]) -> None:
         self._etcd, self._watch = etcd, watch
@@ -109,33 +112,34 @@ class Record:
         self.revisions: list[Revision] = []
         self.keys: dict[int, list[tuple]] = {}
         self.hashes: dict[tuple[int, int], int] = {}
-        """By revision and compacted revision."""
+        """The hashes, by revision and compacted revision."""
         self.ttls: dict[int, int] = {}
-        """What the revisions say about each lease."""
+        """The TTL to record for each lease ID.  The test fills this in."""
         self.note()
 
     def note(self) -> None:
-        """To be called after each request."""
+        """Record the new revisions, keys and hashes.  Call this after each request."""
         revision = self._etcd.revision()
         while self.revision < revision:
             events = Message(next(self._watch)).parts(11)
-            for self.revision, same in groupby(events, lambda one: one.parts(2)[0].number(3)):
-                self.revisions.append(self._revision(list(same)))
+            for self.revision, group in groupby(events, lambda event: event.parts(2)[0].number(3)):
+                self.revisions.append(self._revision(list(group)))
         self.keys[revision] = self._etcd.keys()
-        before = self.compacted
+        compacted_before = self.compacted
         self.compacted, self.hashes[revision, self.compacted] = self._etcd.hash_at()
-        if self.compacted != before:
-            for past in range(self.compacted + 1, revision):
-                self.hashes[past, self.compacted] = self._etcd.hash_at(past)[1]
+        if self.compacted != compacted_before:
+            for earlier in range(self.compacted + 1, revision):
+                self.hashes[earlier, self.compacted] = self._etcd.hash_at(earlier)[1]
 
     def _revision(self, events: list[Message]) -> Revision:
+        """Convert the watch events of the current revision into a Revision."""
         changes = tuple(
-            Change(True, encoded({1: one.parts(2)[0].text(1)}))
-            if one.number(1)
-            else Change(False, one.text(2))
-            for one in events
+            Change(True, encoded({1: event.parts(2)[0].text(1)}))
+            if event.number(1)
+            else Change(False, event.text(2))
+            for event in events
         )
-        leases = {one.parts(2)[0].number(6) for one in events} - {0}
+        leases = {event.parts(2)[0].number(6) for event in events} - {0}
         return Revision(self.revision, 0.0, changes, tuple((n, self.ttls[n]) for n in leases))
 
 

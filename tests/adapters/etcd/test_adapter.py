@@ -1,4 +1,4 @@
-"""The etcd adapter against real etcd of both versions: what it says, how fast, what it leaves."""
+"""The etcd adapter's results, timing and cleanup, against real etcd of both versions."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.real
 
 HASTE = 4.0
-"""The time-outs where it is the question: an answer that is no failure took less."""
+"""The short timeout in seconds, for tests about timing.  A success proves a faster response."""
 
 
 class Probes:
@@ -112,10 +112,10 @@ def test_a_single_member_is_healthy_and_makes_progress(one: EtcdCluster, probes:
     assert probes.progress(member) == ProgressMade(member=member.name)
 
 
-def test_the_list_comes_with_the_cluster_s_version(
+def test_the_member_list_includes_the_cluster_version(
     one: EtcdCluster, version: str, probes: Probes
 ) -> None:
-    """Which is that of the oldest member, once they have agreed on it."""
+    """That is the oldest member's version, once the members have agreed on it."""
     [member] = one.members
 
     def told() -> str:
@@ -132,7 +132,7 @@ def test_the_list_comes_with_the_cluster_s_version(
 def test_a_hundred_progress_probes_leave_the_revision_alone(
     one: EtcdCluster, probes: Probes
 ) -> None:
-    """Each is one raft entry and nothing else: no revision, no lease, no connection left."""
+    """Each probe is one raft entry, and creates no revision or lease."""
     [member] = one.members
     before = member.status()
     for _ in range(100):
@@ -144,8 +144,7 @@ def test_a_hundred_progress_probes_leave_the_revision_alone(
     assert "leases" not in leases
 
 
-def test_the_lease_that_is_revoked_cannot_exist(one: EtcdCluster) -> None:
-    """Asked to grant a lease of that id, etcd grants another one."""
+def test_etcd_never_grants_the_lease_id_that_probes_revoke(one: EtcdCluster) -> None:
     [member] = one.members
     granted = post(member.client_url, "/v3/lease/grant", {"ID": str(NO_LEASE), "TTL": "60"})
     assert int(granted["ID"]) not in (NO_LEASE, 0)
@@ -180,10 +179,9 @@ def full(member: EtcdProcess) -> bool:
     return status.alarms == (Alarm(status.member_id, "NOSPACE"),)
 
 
-def test_a_killed_leader_is_told_and_the_rest_makes_progress(
+def test_a_killed_leader_fails_its_probes_and_the_others_make_progress(
     three: EtcdCluster, probes: Probes
 ) -> None:
-    """The dead one refuses the connection; the others know a new leader and commit."""
     leader = three.leading()
     old_leader = leader.leader()
     leader.kill()
@@ -195,8 +193,9 @@ def test_a_killed_leader_is_told_and_the_rest_makes_progress(
         assert probes.progress(member) == ProgressMade(member=member.name)
 
 
-def test_leadership_is_handed_over(three: EtcdCluster, probes: Probes) -> None:
-    """The leader hands over to whom it is told; a follower refuses to."""
+def test_move_leader_succeeds_at_the_leader_and_fails_at_a_follower(
+    three: EtcdCluster, probes: Probes
+) -> None:
 
     def led_by(member: EtcdProcess) -> str:
         event = probes.health(member)
@@ -220,7 +219,6 @@ def test_leadership_is_handed_over(three: EtcdCluster, probes: Probes) -> None:
 def test_without_a_majority_status_answers_and_progress_fails_in_time(
     three: EtcdCluster, probes: Probes, hasty: Probes
 ) -> None:
-    """The survivor says that it knows no leader; no probe commits, within the time-out."""
     leader = three.leading()
     survivor, other = (m for m in three.members if m is not leader)
     leader.kill()
@@ -231,7 +229,7 @@ def test_without_a_majority_status_answers_and_progress_fails_in_time(
     assert probed.health.leader == ""
     assert probed.health.errors == ("etcdserver: no leader",)
     assert not probed.health.serving_voter
-    # Many, for the deadline is noticed now here and now there, and each way ends in other words.
+    # Use many probes: the deadline can be noticed in several places, each with its own error.
     began = time.monotonic()
     command = ProbeProgress(member=survivor.name, client_url=survivor.client_url)
     for _ in range(24):
@@ -242,8 +240,7 @@ def test_without_a_majority_status_answers_and_progress_fails_in_time(
 
 
 def test_a_hanging_member_does_not_slow_the_others(three: EtcdCluster, probes: Probes) -> None:
-    """A stopped process takes connections and does not answer: its probes wait alone, until their
-    time-out, until gRPC takes the member for dead, or until it goes on."""
+    """A stopped process accepts connections but does not respond.  Only its own probes wait."""
     leader = three.leading()
     hanging = next(m for m in three.members if m is not leader)
     hanging.signal(signal.SIGSTOP)
@@ -261,13 +258,12 @@ def test_a_hanging_member_does_not_slow_the_others(three: EtcdCluster, probes: P
 
 
 def _asked(event: Event) -> str:
-    """The member that it is about."""
+    """Return the name of the member that `event` is about."""
     said = event.command if isinstance(event, CommandFailed) else event
     return str(said.member)
 
 
 def test_a_learner_is_flagged_and_refuses_progress(one: EtcdCluster, probes: Probes) -> None:
-    """A learner's health says so; it takes no proposals."""
     learner = one.add_learner()
     probed = probes.health(learner)
     assert isinstance(probed, MemberProbed)
@@ -289,8 +285,7 @@ def test_a_member_that_comes_up_is_seen_at_once(one: EtcdCluster, hasty: Probes)
 
 
 @pytest.mark.parametrize("answer", [b"SSH-2.0-OpenSSH_9.2\r\n", b"HTTP/1.1 404 Not Found\r\n\r\n"])
-def test_something_else_than_etcd_is_told_as_such(answer: bytes, hasty: Probes) -> None:
-    """A wrong port ends in a reason, for either probe, well before a person gives up."""
+def test_both_probes_fail_against_a_server_that_is_not_etcd(answer: bytes, hasty: Probes) -> None:
     with peer(answering(answer)) as url:
         hasty.adapter.submit(ProbeMember(member="m", client_url=url))
         assert "not" in reason(hasty.next())
@@ -298,8 +293,7 @@ def test_something_else_than_etcd_is_told_as_such(answer: bytes, hasty: Probes) 
         assert reason(hasty.next())
 
 
-def test_nobody_listens_and_bad_urls(probes: Probes) -> None:
-    """Refused connections and URLs that can't work end in one line, never in an exception."""
+def test_a_closed_port_or_invalid_url_fails_a_probe_with_a_reason(probes: Probes) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     for kind in (ProbeMember, ProbeProgress):
         probes.adapter.submit(kind(member="m", client_url=url))
@@ -308,8 +302,7 @@ def test_nobody_listens_and_bad_urls(probes: Probes) -> None:
         assert reason(probes.next()) == ("not a client URL (http://host:port): 'ftp://127.0.0.1:1'")
 
 
-def test_more_probes_than_threads_all_end_within_twice_the_time_out() -> None:
-    """Those that could not start in time say so; none is forgotten."""
+def test_probes_that_wait_too_long_for_a_thread_time_out_in_the_queue() -> None:
     stop = threading.Event()
     with peer(lambda _: (stop.wait(60), None)[1]) as url:
         probes = Probes(probe_timeout=0.4, parallel=2)
@@ -324,8 +317,7 @@ def test_more_probes_than_threads_all_end_within_twice_the_time_out() -> None:
     }
 
 
-def test_close_ends_everything_submitted_in_events_and_every_thread() -> None:
-    """After close() nothing runs, and what was submitted has ended."""
+def test_close_fails_all_pending_commands_and_ends_all_threads() -> None:
     stop = threading.Event()
     with peer(lambda _: (stop.wait(60), None)[1]) as url:
         probes = Probes(probe_timeout=0.5, progress_timeout=0.5, parallel=2)
@@ -337,7 +329,7 @@ def test_close_ends_everything_submitted_in_events_and_every_thread() -> None:
         stop.set()
         probes.adapter.submit(ProbeMember(member="late", client_url=url))
         assert reason(probes.events.get_nowait()) == "the scheduler is closing"
-    # Two were under way, or fewer where one of the two threads still imported gRPC.
+    # Two were in progress, or fewer if a thread was still importing gRPC.
     assert reasons.count("the scheduler is closing") >= 6
     until(
         lambda: not [t for t in threading.enumerate() if t.name.startswith("etcd-probe")],
@@ -361,7 +353,7 @@ def test_no_channel_stays_open(one: EtcdCluster, probes: Probes) -> None:
 
 
 def connections_to(port: str) -> list[str]:
-    """This process' established TCP connections with that remote port, from the kernel's table."""
+    """Return this process's established TCP connections to the remote `port`."""
     rows = [row.split() for row in Path("/proc/self/net/tcp").read_text().splitlines()[1:]]
     established = "01"
     mine = "/proc/self/fd"

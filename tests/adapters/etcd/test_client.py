@@ -1,5 +1,4 @@
-"""The library's client, whatever becomes of the member that it speaks to and of its token, with
-real etcds."""
+"""The library's client survives member failures and token expiry, against real etcd."""
 
 from __future__ import annotations
 
@@ -35,12 +34,12 @@ pytestmark = pytest.mark.real
 
 ROOT = "root:secret"
 FORGOTTEN_AFTER = 2
-"""Seconds without use, in place of 300."""
+"""The seconds after which an unused token expires.  etcd's default is 300."""
 
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
-    """Three members that soon forget a token."""
+    """Yield a cluster of three members whose tokens expire quickly."""
     option = f"--auth-token-ttl={FORGOTTEN_AFTER}"
     with etcd_cluster(VERSIONS[-1], 3, tmp_path_factory.mktemp("etcd"), option) as cluster:
         enable_users(cluster.version, urls(cluster), ROOT)
@@ -56,11 +55,12 @@ def client(cluster: EtcdCluster, user: str = ROOT) -> Any:
 
 
 def forgotten() -> None:
-    time.sleep(2 * FORGOTTEN_AFTER + 1)  # etcd looks once a second, and tells nobody
+    """Wait until unused tokens have expired."""
+    time.sleep(2 * FORGOTTEN_AFTER + 1)  # etcd expires tokens silently, once a second
 
 
 def test_a_client_outlives_its_token(etcd: EtcdCluster) -> None:
-    """Requests, leases, and watches beside one that was begun with the old one."""
+    """This covers requests, leases, and a new watch next to one that used the old token."""
     with client(etcd) as ours:
         lease = ours.lease(60)
         forgotten()
@@ -74,8 +74,7 @@ def test_a_client_outlives_its_token(etcd: EtcdCluster) -> None:
         assert next(events).value == b"2"
 
 
-def test_a_lock_is_waited_for(etcd: EtcdCluster) -> None:
-    """Until who holds it lets it go, or for as long as one likes; no lease is left of that."""
+def test_acquire_waits_until_the_lock_is_released_or_it_times_out(etcd: EtcdCluster) -> None:
     with client(etcd) as ours, client(etcd) as theirs, ThreadPoolExecutor(1) as thread:
         held, wanted = ours.lock("lock"), theirs.lock("lock")
         assert held.acquire()
@@ -89,8 +88,8 @@ def test_a_lock_is_waited_for(etcd: EtcdCluster) -> None:
         assert wanted.refresh()[0].TTL == 60
 
 
-def test_two_are_never_inside(etcd: EtcdCluster) -> None:
-    """Not even after the 10 s for which `acquire` waits by default."""
+def test_a_with_block_waits_for_the_lock_beyond_the_default_timeout(etcd: EtcdCluster) -> None:
+    """`acquire` gives up after 10 s by default, but two clients must never both enter."""
 
     def enter() -> bool:
         with client(etcd) as theirs, theirs.lock("room") as wanted:
@@ -104,8 +103,8 @@ def test_two_are_never_inside(etcd: EtcdCluster) -> None:
         assert waits.result(PATIENCE)
 
 
-def test_a_busy_client_goes_over_to_another_member(etcd: EtcdCluster) -> None:
-    """Its token was in use there alone where it was; the others have forgotten it."""
+def test_a_client_fails_over_to_a_member_where_its_token_has_expired(etcd: EtcdCluster) -> None:
+    """Requests keep a token alive only on the member that receives them."""
     with client(etcd) as ours:
         until_then = time.monotonic() + 2 * FORGOTTEN_AFTER + 1
         while time.monotonic() < until_then:
@@ -117,9 +116,11 @@ def test_a_busy_client_goes_over_to_another_member(etcd: EtcdCluster) -> None:
         until(first.leader, "it is back")
 
 
-def test_a_member_that_answers_nothing_any_more_is_left(etcd: EtcdCluster) -> None:
-    """No connection is closed when a machine loses its power.  It takes some 15 s; gRPC would wait
-    for over a minute."""
+def test_a_client_fails_over_from_an_unresponsive_member(etcd: EtcdCluster) -> None:
+    """A machine that loses power closes no connections.
+
+    The failover takes about 15 s, where gRPC alone would wait for over a minute.
+    """
     with client(etcd) as ours:
         ours.put("key", "before")
         first, stopped = etcd.members[0], time.monotonic()
@@ -132,9 +133,11 @@ def test_a_member_that_answers_nothing_any_more_is_left(etcd: EtcdCluster) -> No
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_member_that_is_cut_off_from_the_others_is_left(version: str, tmp_path: Path) -> None:
-    """It answers pings, but no requests, renews no lease, and its watches would be silent for as
-    long.  (The other one is of another cluster here, which a client does not see.)"""
+def test_a_client_fails_over_from_a_member_without_quorum(version: str, tmp_path: Path) -> None:
+    """Such a member answers pings, but serves no requests, lease renewals or watches.
+
+    The second URL belongs to another cluster here, which the client cannot tell.
+    """
     with etcd_cluster(version, 2, tmp_path / "a") as apart, etcd_cluster(version, 1, tmp_path) as b:
         urls = [apart.members[0].client_url, b.members[0].client_url]
         with cluster_client(urls, PATIENCE) as ours, cluster_client(urls, PATIENCE) as renewing:
@@ -153,7 +156,7 @@ def test_a_member_that_is_cut_off_from_the_others_is_left(version: str, tmp_path
 
 
 def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
-    """Where no member knows one, as during an election, etcd keeps it until there is one."""
+    """During an election no member has a leader, and etcd holds the write until there is one."""
     with etcd_cluster(VERSIONS[-1], 2, tmp_path) as cluster:
         with cluster_client(urls(cluster).split(","), PATIENCE) as ours:
             ours.put("key", "before")
@@ -164,8 +167,8 @@ def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
             ours.put("key", "after")
 
 
-def test_a_client_that_watches_does_nothing_while_no_member_answers(tmp_path: Path) -> None:
-    """It would ask hundreds of times a second."""
+def test_a_watching_client_does_not_spin_while_all_members_are_down(tmp_path: Path) -> None:
+    """It could otherwise retry hundreds of times a second."""
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as cluster:
         with cluster_client([cluster.members[0].client_url], PATIENCE) as ours:
             events, _ = ours.watch("key")
@@ -183,7 +186,7 @@ def _watching() -> bool:
 
 
 def written(ours: Any) -> bool:
-    """A member that is just gone may have had the request: then python-etcd3 says so."""
+    """Return whether a put succeeds.  It may fail if it went to a member that just died."""
     try:
         ours.put("key", "after")
     except discovery.etcd3.Etcd3Exception:
@@ -191,8 +194,8 @@ def written(ours: Any) -> bool:
     return True
 
 
-def test_a_member_that_has_no_ipv4_address_lists_the_others(tmp_path: Path) -> None:
-    """As one from outside may have none."""
+def test_list_members_works_over_ipv6(tmp_path: Path) -> None:
+    """An external member may have no IPv4 address."""
     with etcd_cluster(VERSIONS[-1], 0, tmp_path) as cluster:
         member = EtcdProcess(VERSIONS[-1], "m", tmp_path)
         cluster.members.append(member)
@@ -203,8 +206,8 @@ def test_a_member_that_has_no_ipv4_address_lists_the_others(tmp_path: Path) -> N
         assert [one.name for one in listed.members] == ["m"]
 
 
-def test_who_may_not_watch_is_told(etcd: EtcdCluster) -> None:
-    """It would look like a key that nobody changes."""
+def test_a_watch_without_permission_raises(etcd: EtcdCluster) -> None:
+    """Otherwise it would look like a watch on a key that never changes."""
     etcdctl(etcd.version, urls(etcd), "user", "add", "app:pw", user=ROOT)
     with client(etcd, "app:pw") as theirs, pytest.raises(Exception, match="permission denied"):
         theirs.watch("key")
@@ -218,7 +221,7 @@ def set_password(cluster: EtcdCluster, old: str, new: str) -> None:
 
 
 def _logins(cluster: EtcdCluster) -> int:
-    """How many times etcd had to compute a slow hash."""
+    """Return the first member's count of logins, each of which costs a slow hash."""
     said = send_request(
         cluster.members[0].client_url, "/metrics", Deadline.from_now(PATIENCE)
     ).body.decode()
@@ -238,9 +241,10 @@ def _takes(ours: Any, value: str) -> bool:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_users_passwords_and_clients_change(version: str, tmp_path: Path) -> None:
-    """One that gave its user before there were any goes on; a changed password is refused in
-    etcd's words, without costing it a slow hash each time, and one that is right again taken."""
+def test_a_client_survives_changes_of_authentication_and_password(
+    version: str, tmp_path: Path
+) -> None:
+    """An outdated password fails with etcd's error, but does not cost a slow hash each time."""
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster, client(cluster) as ours:
         ours.put("key", "without users")
         enable_users(version, urls(cluster), ROOT)

@@ -18,7 +18,7 @@ KEY = {"key": "a2V5"}
 
 
 def restart(cluster: EtcdCluster, member: EtcdProcess) -> Gateway:
-    """Returns once it has applied all that was committed."""
+    """Restart `member`, and return its gateway once it has applied all committed entries."""
     member.kill()
     initial = ",".join(f"{one.name}={one.peer_url}" for one in cluster.members)
     member.start(initial, options=cluster.options)

@@ -1,4 +1,4 @@
-"""python-etcd3 with messages of ours, in programs that have others by the same names."""
+"""python-etcd3 works with this project's protobuf messages, even if their names are taken."""
 
 import subprocess
 import sys
@@ -41,8 +41,8 @@ with cluster_client([sys.argv[1]], timeout=10) as client:
 
 
 @pytest.mark.real
-def test_messages_of_the_same_names_do_not_get_in_each_others_way(tmp_path: Path) -> None:
-    """An application may use another client of etcd, and python-etcd3 on its own."""
+def test_another_clients_protobuf_messages_cause_no_name_conflict(tmp_path: Path) -> None:
+    """An application may use another etcd client, and may also use python-etcd3 directly."""
     with etcd_cluster("3.5.30", 1, tmp_path) as etcd:
         program = [sys.executable, "-W", "error", "-c", PROGRAM, etcd.members[0].client_url]
         done = subprocess.run(program, capture_output=True, text=True)

@@ -1,4 +1,4 @@
-"""A cluster that is to be adopted is examined, configured as people run theirs."""
+"""Examining a cluster before its adoption, in the configurations that operators use."""
 
 import urllib.request
 from pathlib import Path
@@ -98,7 +98,7 @@ def test_options_from_the_environment_are_measured(
         assert found(member).v2 is V2Api.IN_USE
 
 
-def test_maintenance_over_grpc(tmp_path: Path) -> None:
+def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
     with old_member(tmp_path, VERSIONS[0], NO_GATEWAY) as member:
         gateway = GrpcGateway(member.client_url, PATIENCE)
         etcdctl(member.version, member.client_url, "put", "key", "value")
@@ -120,8 +120,10 @@ def test_maintenance_over_grpc(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
-    """It is accepted, but new members will need the password, too."""
+def test_a_certificate_with_a_common_name_still_needs_the_password(
+    tmp_path: Path, version: str
+) -> None:
+    """etcd accepts the certificate, but new members will need the password too."""
     options, tls_identity = old_tls(tmp_path)
     with old_member(
         tmp_path, version, *options, "--bcrypt-cost=4", tls_identity=tls_identity
@@ -154,7 +156,7 @@ def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
     ],
     ids=["accepted", "new CA unknown", "old CA unknown", "common name required"],
 )
-def test_trial_handshake(
+def test_the_trial_handshake_shows_whether_new_peers_would_be_accepted(
     tmp_path: Path, old_trust_new: bool, new_trust_old: bool, option: str, said: str | None
 ) -> None:
     """How a refusal reads depends on whether the TLS alert arrives before the reset."""

@@ -1,4 +1,4 @@
-"""etcd's JSON gateway against real etcd of both versions, and against peers that are none."""
+"""The JSON gateway client, against real etcd of both versions and servers that are not etcd."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def one(version: str, tmp_path: Path) -> Iterator[EtcdCluster]:
         yield cluster
 
 
-def test_status_of_a_single_member_is_what_etcdctl_says(one: EtcdCluster) -> None:
+def test_status_of_a_single_member_matches_etcdctl(one: EtcdCluster) -> None:
     """Ids, indexes, sizes and revision agree with etcdctl's own reading."""
     [member] = one.members
     post(member.client_url, "/v3/kv/put", {"key": "YQ==", "value": "Yg=="})
@@ -52,7 +52,7 @@ def test_status_of_a_single_member_is_what_etcdctl_says(one: EtcdCluster) -> Non
     etcdctl = [str(binary(one.version, "etcdctl")), "--endpoints", member.client_url, *PATIENT]
 
     def both() -> tuple[MemberHealth, dict[str, Any]] | None:
-        """None if anything changed in between: a new etcd writes entries of its own."""
+        """Return both readings, or None if a new etcd wrote its own entries between them."""
         before = gateway.status()
         command = [*etcdctl, "endpoint", "status", "-w", "json"]
         said = subprocess.check_output(command, env={"ETCDCTL_API": "3"})
@@ -87,8 +87,9 @@ def test_alarms_are_read_without_a_proposal(one: EtcdCluster) -> None:
     assert gateway.status().commit_index == before.commit_index
 
 
-def test_a_learner_is_added_refused_promoted_removed(version: str, tmp_path: Path) -> None:
-    """The way of a member through etcd's list, with etcd's own words where it refuses."""
+def test_learners_can_be_added_removed_and_promoted_once_in_sync(
+    version: str, tmp_path: Path
+) -> None:
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         gateway = Gateway(cluster.members[0].client_url, PATIENCE)
 
@@ -110,7 +111,7 @@ def test_a_learner_is_added_refused_promoted_removed(version: str, tmp_path: Pat
         gateway.remove_member(unstarted.id)
 
         def gone() -> bool:
-            """An election on a busy machine leaves it unanswered."""
+            """Return whether the member is unknown.  An election may make the call time out."""
             refused = refusal(lambda: gateway.remove_member(unstarted.id))
             return (refused.outcome, refused.code) == (Outcome.REFUSED, 5)
 
@@ -166,8 +167,8 @@ def test_without_quorum_status_answers_and_the_list_does_not(version: str, tmp_p
         assert not failed.certain or "unhealthy" in str(failed)
 
 
-def test_nobody_listens() -> None:
-    """A refused connection is certain: nothing was sent."""
+def test_a_refused_connection_is_a_certain_failure() -> None:
+    """Nothing was sent."""
     failed = refusal(Gateway(f"http://127.0.0.1:{free_port()}").status)
     assert (failed.outcome, str(failed)) == (Outcome.UNREACHABLE, "connection refused")
     assert failed.certain
@@ -211,8 +212,10 @@ def test_nobody_listens() -> None:
         ),
     ],
 )
-def test_answers_that_are_none(answer: bytes, outcome: Outcome, reason: str) -> None:
-    """Each has its class and one line; only a refusal by etcd itself is certain."""
+def test_each_bad_response_has_its_outcome_and_reason(
+    answer: bytes, outcome: Outcome, reason: str
+) -> None:
+    """Only a refusal by etcd itself is a certain failure."""
     with peer(answering(answer)) as url:
         failed = refusal(Gateway(url, PATIENCE).status)
     assert str(failed).startswith(reason)
@@ -220,9 +223,12 @@ def test_answers_that_are_none(answer: bytes, outcome: Outcome, reason: str) -> 
     assert failed.certain is (outcome is Outcome.REFUSED)
 
 
-def test_who_refuses_a_certificate_for_its_common_name_is_not_silent() -> None:
-    """Users are switched on while members outside are asked with the certificate that etcdctl has.
-    They serve, so they must not be replaced."""
+def test_a_rejected_common_name_is_an_authentication_error() -> None:
+    """This happens when authentication is enabled while external members are probed with etcdctl's
+    certificate.
+
+    They still serve, so they must not be replaced.
+    """
     said = b"CommonName of client sending a request against gateway will be ignored and not used"
     with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + said)) as url:
         failed = str(refusal(Gateway(url, PATIENCE).status))
@@ -230,7 +236,7 @@ def test_who_refuses_a_certificate_for_its_common_name_is_not_silent() -> None:
     assert "creates one without it" in failed
 
 
-def test_ids_keep_their_leading_zeros_and_what_is_zero_is_left_out() -> None:
+def test_status_pads_ids_and_defaults_omitted_fields() -> None:
     """An id is always 16 hex digits; the gateway omits zero, false and empty fields."""
     header = b'{"cluster_id":"1","member_id":"18446744073709551615"}'
     body = b'{"header":%b,"version":"3.5.30","errors":["x","memberID:1 alarm:NOSPACE "]}' % header
@@ -243,8 +249,8 @@ def test_ids_keep_their_leading_zeros_and_what_is_zero_is_left_out() -> None:
 
 
 @pytest.mark.parametrize("written", ["memberID:1 alarm:CORRUPT ", "memberID:1  alarm:CORRUPT"])
-def test_whose_alarm_it_is(written: str) -> None:
-    """Since 3.7 etcd puts one space between them or two, as its build has it."""
+def test_an_alarm_is_parsed_with_one_or_two_spaces_after_the_member_id(written: str) -> None:
+    """Since etcd 3.7 the number of spaces depends on the build."""
     body = b'{"header":{"cluster_id":"1","member_id":"2"},"version":"3.7.0","errors":["%b"]}'
     body %= written.encode()
     with peer(
@@ -253,8 +259,8 @@ def test_whose_alarm_it_is(written: str) -> None:
         assert Gateway(url, PATIENCE).status().alarms == (Alarm("0" * 15 + "1", "CORRUPT"),)
 
 
-def test_what_goes_on_for_ever_is_cut() -> None:
-    """A member's words are kept, recorded and shown."""
+def test_overlong_text_from_a_member_is_truncated() -> None:
+    """That text is stored and displayed."""
     header, long = b'{"cluster_id":"1","member_id":"2"}', b"9" * 1_000_000
     told = b'{"header":%b,"version":"%b","errors":["%b"]}' % (header, long, long)
     refused = b'{"code":2,"message":"%b"}' % long
@@ -269,7 +275,7 @@ def _answer(status: int, body: bytes) -> bytes:
     return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body)
 
 
-def test_a_peer_that_dribbles_does_not_stretch_the_call() -> None:
+def test_the_timeout_ends_a_trickling_response() -> None:
     """The time-out bounds the call as a whole, not each byte."""
 
     def dribble(connection: socket.socket) -> None:
@@ -290,13 +296,11 @@ def test_a_peer_that_dribbles_does_not_stretch_the_call() -> None:
     ["", "127.0.0.1:2379", "http://", "http://h", "http://h:x", "http://h:1/p", "ftp://h:1"],
 )
 def test_bad_client_urls_are_refused(url: str) -> None:
-    """A URL that can't work is a usage error that shows it."""
     with pytest.raises(BadUsage, match="URL"):
         Gateway(url)
 
 
 def test_a_bad_member_id_is_refused_before_it_is_sent() -> None:
-    """Decimal ids, or none, never reach etcd."""
     with pytest.raises(BadUsage, match="not a member id"):
         Gateway(f"http://127.0.0.1:{free_port()}").remove_member("42")
 

@@ -27,6 +27,7 @@ def cluster(request, tmp_path):
 
 
 def hashed(cluster, user=None, cluster_id="", **more):
+    """Run HashMembers for all members of `cluster`, and return the resulting event."""
     events = queue.SimpleQueue()
     members = tuple(HashData(member=m.name, client_url=m.client_url) for m in cluster.members)
     with closing(EtcdHashing(events.put, user=user)) as port:
@@ -47,7 +48,7 @@ def all_compared(cluster, user=None):
     return until(complete, "all three hashes can be compared")
 
 
-def test_finds_a_changed_byte_in_an_idle_compacted_cluster_with_users(cluster):
+def test_hashes_reveal_a_changed_byte_in_an_idle_compacted_cluster_with_users(cluster):
     """At the compacted revision 3.4 refuses a hash by number, and 3.5 has a stored one."""
     url = cluster.members[0].client_url
     put(url, "account", "balance=1000")
@@ -61,9 +62,11 @@ def test_finds_a_changed_byte_in_an_idle_compacted_cluster_with_users(cluster):
     assert (refused.hashes, len(refused.failures)) == ({}, 3)
 
 
-def test_finds_a_member_that_lacks_writes_when_idle_compacted_and_busy(cluster):
-    """Its transactions fail while a value is wrong.  With the value repaired, it has the right hash
-    at its own revision."""
+def test_hashes_reveal_missing_writes_when_idle_compacted_and_busy(cluster):
+    """The damaged member's transactions fail while a value is wrong.
+
+    Once the value is repaired, its hash is right for its own revision.
+    """
     damaged, url = cluster.members[0], cluster.members[1].client_url
     database = damaged.folder / "data/member/snap/db"
     put(url, "account", "balance=1000")
@@ -92,7 +95,7 @@ def test_finds_a_member_that_lacks_writes_when_idle_compacted_and_busy(cluster):
         until(differs_while_busy, "the busy member differs")
 
 
-def test_a_compaction_at_revision_zero_is_no_difference(cluster):
+def test_a_compaction_at_revision_zero_causes_no_hash_conflict(cluster):
     """3.5 stores that compaction's hash, and returns it when asked for the newest revision."""
     url = cluster.members[0].client_url
     call(url, "/v3/kv/compaction", {"revision": 0, "physical": True})
@@ -100,14 +103,14 @@ def test_a_compaction_at_revision_zero_is_no_difference(cluster):
     assert not all_compared(cluster).conflicts
 
 
-def test_ignores_another_cluster_and_a_dead_member(cluster):
+def test_hashing_reports_foreign_and_dead_members_as_failures(cluster):
     assert "another cluster" in hashed(cluster, cluster_id="1" * 16).failures["m0"]
     cluster.members[0].kill()
     found = hashed(cluster, cluster_id=cluster.members[1].status().cluster_id)
     assert (set(found.hashes), set(found.failures)) == ({"m1", "m2"}, {"m0"})
 
 
-def test_skips_members_whose_writes_would_wait_too_long(cluster):
+def test_hashing_skips_members_whose_writes_it_would_block_too_long(cluster):
     found = hashed(cluster, stall=0.0)
     assert (found.hashes, "would block the member's writes" in found.failures["m2"]) == ({}, True)
 

@@ -1,4 +1,4 @@
-"""Compacting and defragmenting a real etcd, and what it answers meanwhile."""
+"""Compacting and defragmenting a real etcd, and probing it in the meantime."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def etcd(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The client URL of a cluster of one, with some history."""
+    """Yield the client URL of a one-member cluster with some history."""
     version = request.param
     quota = ("--quota-backend-bytes", "50000000")
     with etcd_cluster(version, 1, tmp_path_factory.mktemp("etcd"), *quota) as cluster:
@@ -44,8 +44,7 @@ def outcome(command: Command) -> Event:
         return events.get(timeout=LIMIT)
 
 
-def test_a_member_gives_space_back(etcd: str) -> None:
-    """Asked again, too, when there is no history left."""
+def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> None:
     gateway = Gateway(etcd, PATIENCE)
     command = Defragment(member="m0", client_url=etcd, revision=gateway.status().revision)
     for _ in range(2):
@@ -79,8 +78,7 @@ def test_writes_during_the_compaction_do_not_count_as_growth(version: str, tmp_p
     assert event.sizes.before >= event.sizes.after > 100_000
 
 
-def test_nobody_answers() -> None:
-    """Nothing was changed, and that is known."""
+def test_a_refused_connection_is_a_certain_failure() -> None:
     url = "http://127.0.0.1:1"
     alarm = Alarm("0" * 16, "NOSPACE")
     for command in (
@@ -90,8 +88,8 @@ def test_nobody_answers() -> None:
         assert outcome(command) == CommandFailed(command=command, reason="connection refused")
 
 
-def test_an_answer_that_does_not_come() -> None:
-    """etcd may go on with it."""
+def test_a_timeout_leaves_the_outcome_unknown() -> None:
+    """etcd may still carry out the request."""
     events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     alarm = Alarm("0" * 16, "NOSPACE")
     with peer(_wait) as url, closing(EtcdMaintenance(events.put, timeout=0.1)) as adapter:
@@ -100,9 +98,10 @@ def test_an_answer_that_does_not_come() -> None:
 
 
 @pytest.mark.parametrize("defragmenting", [True, False])
-def test_one_that_is_defragmented_is_not_silent(etcd: str, defragmenting: bool) -> None:
-    """Status waits until it is through, and its metrics say so.  Whoever is stuck for
-    another reason has not answered."""
+def test_a_defragmenting_member_is_distinguished_from_a_stuck_member(
+    etcd: str, defragmenting: bool
+) -> None:
+    """Status blocks in both cases, but the metrics show a defragmentation."""
     with peer(_busy(etcd, defragmenting)) as url:
         if defragmenting:
             health = Gateway(url, PATIENCE).status()
@@ -119,7 +118,10 @@ def _wait(connection: socket.socket) -> None:
 
 
 def _busy(etcd: str, defragmenting: bool) -> Callable[[socket.socket], None]:
-    """Answers what `etcd` tells everybody while it is being defragmented, and no call."""
+    """Return a handler that hangs on API calls and /health, and relays the rest to `etcd`.
+
+    The relayed metrics show a defragmentation if `defragmenting`.
+    """
     gauge = b"\netcd_disk_defrag_inflight %d\n"
 
     def serve(connection: socket.socket) -> None:

@@ -14,7 +14,7 @@ MIB = 1024 * 1024
 
 
 def pages(sizes, prefix):
-    """What etcd answers to each request: the keys with their sizes, and the count of the range."""
+    """Yield etcd's response for each page: the keys with their sizes, and the range's count."""
     keys, page = sorted(sizes), Page.first(prefix)
     while page is not None:
         first = bisect_left(keys, page.start)
@@ -33,7 +33,7 @@ def test_every_key_is_read_once(prefix, range_keys, monkeypatch):
     assert read == [key for key in keys if key.startswith(prefix)]
 
 
-def test_large_values_after_small_ones():
+def test_pages_shrink_when_large_values_follow_small_values():
     sizes = {b"%05d" % n: 10 if n < 5000 else MIB for n in range(6000)}
     totals = sorted(sum(size for _, size in found) for found, _ in pages(sizes, b""))
     assert totals[-1] <= 32 * MIB
@@ -47,5 +47,5 @@ def test_etcd_does_not_count_all_keys_for_every_page():
     assert sum(counts) / len(counts) < paging.RANGE_KEYS
 
 
-def test_the_end_of_a_prefix():
+def test_prefix_range_end_increments_the_last_byte_below_0xff():
     assert [prefix_range_end(one) for one in (b"/a", b"a\xff", b"\xff\xff")] == [b"/b", b"b", b"\0"]

@@ -1,4 +1,4 @@
-"""A live snapshot over etcd's gRPC: of real etcds, and of peers that break off or lie."""
+"""Live snapshots over gRPC, from real etcd and from servers that break off or send bad data."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ def varint(number: int) -> bytes:
 
 
 def message(blob: bytes, remaining: int = 0) -> bytes:
-    """A SnapshotResponse in its frame: a header, what remains, the blob."""
+    """Return a framed SnapshotResponse with a header, the remaining size and the blob."""
     told = b"\x10" + varint(remaining) if remaining else b""
     return framed(b"\x0a\x02\x08\x01" + told + b"\x1a" + varint(len(blob)) + blob)
 
 
 def stream(blobs: Iterable[bytes], digest: bytes = DIGEST) -> list[bytes]:
-    """What etcd would send of a database in these pieces."""
+    """Return the messages that etcd would send for a database in these pieces."""
     pieces = list(blobs)
     remaining = [sum(map(len, pieces[n + 1 :])) for n in range(len(pieces))]
     return [*map(message, pieces, remaining), message(digest)]
@@ -66,10 +66,7 @@ def failure(serve: Callable[[socket.socket], None], **limits: float) -> str:
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
-def test_without_quorum_etcds_own_tool_takes_it_for_a_snapshot(
-    version: str, tmp_path: Path
-) -> None:
-    """A survivor of three gives all it has; etcd's tool finds every write in it."""
+def test_a_member_without_quorum_gives_a_complete_snapshot(version: str, tmp_path: Path) -> None:
     with etcd_cluster(version, 3, tmp_path / "etcd") as cluster:
         survivor = cluster.members[0]
         value = base64.b64encode(bytes(100_000)).decode()
@@ -91,18 +88,17 @@ def test_without_quorum_etcds_own_tool_takes_it_for_a_snapshot(
         assert json.loads(said.stdout)["revision"] == 6
 
 
-# Peers
+# Fake servers
 
 
 @pytest.mark.parametrize("size", [1000, 32 * 1024, len(DATABASE)])
-def test_whatever_the_pieces_it_is_the_same(size: int) -> None:
-    """Pieces shorter than the hash's distance from the end change nothing."""
+def test_the_snapshot_does_not_depend_on_the_message_size(size: int) -> None:
     with peer(serving(Answer(data=stream(in_pieces(size))))) as url:
         assert read(url) == DATABASE + DIGEST
 
 
 def test_memory_does_not_grow_with_the_size() -> None:
-    """64 MiB pass through less than 4."""
+    """Streaming 64 MiB takes less than 8 MiB."""
     piece = bytes(32 * 1024)
     count = 2048
     whole = hashlib.sha256(piece * count).digest()
@@ -125,8 +121,8 @@ def test_memory_does_not_grow_with_the_size() -> None:
     assert peak < 8 << 20
 
 
-def test_a_wrong_hash_is_found_before_the_hash_is_given() -> None:
-    """Whoever does not get the last bytes has no snapshot."""
+def test_a_wrong_hash_fails_before_the_last_bytes_are_yielded() -> None:
+    """The consumer then never has a snapshot that looks complete."""
     with peer(serving(Answer(data=stream(in_pieces(32 * 1024), bytes(32))))) as url:
         given: list[bytes] = []
         with LiveSnapshot(url, idle_seconds=60.0, seconds=60.0) as snapshot:
@@ -136,22 +132,22 @@ def test_a_wrong_hash_is_found_before_the_hash_is_given() -> None:
 
 
 @pytest.mark.parametrize("kept", [0, 10, 30_000, 200_000, -40])
-def test_a_stream_that_is_cut_is_no_snapshot(kept: int) -> None:
-    """Whether it is the connection, or etcd that calls it complete."""
+def test_a_truncated_stream_fails(kept: int) -> None:
+    """It fails whether the connection is lost or etcd reports success."""
     whole = b"".join(stream(in_pieces(32 * 1024)))
     assert "was lost" in failure(serving(Answer(data=[whole[:kept]], trailers=None)))
     assert failure(serving(Answer(data=[whole[:kept]])))
 
 
-def test_a_message_that_is_missing_is_noticed() -> None:
-    """etcd said at the beginning how much it would be."""
+def test_a_missing_message_is_detected() -> None:
+    """The first message announces the total size."""
     pieces = in_pieces(32 * 1024)
     sent = [message(pieces[0], len(DATABASE) - len(pieces[0])), message(DIGEST)]
     assert "bytes of 262176" in failure(serving(Answer(data=sent)))
 
 
-def test_etcds_own_complaint_is_passed_on() -> None:
-    """In the middle of the stream or instead of it."""
+def test_etcds_error_message_is_passed_on() -> None:
+    """The error may come before or in the middle of the stream."""
     trailers = {"grpc-status": "14", "grpc-message": "etcdserver: stopped%0Aor so"}
     for data in ([message(b"x", 9)], []):
         said = failure(serving(Answer(data=data, trailers=trailers)))
@@ -163,16 +159,14 @@ def test_etcds_own_complaint_is_passed_on() -> None:
 @pytest.mark.parametrize(
     "data", [b"<html>", framed(b"\x1a\x7fx"), framed(b"\x19"), framed(b"\xff\xff"), b"\1\0\0\0\0"]
 )
-def test_what_is_no_etcd_is_called_so(data: bytes) -> None:
-    """Whatever it sends."""
+def test_a_response_that_is_not_from_etcd_fails(data: bytes) -> None:
     assert "not an etcd response" in failure(serving(Answer(data=[data])))
     assert "lost in the middle of the stream" in failure(
         answering(b"HTTP/1.1 400 Bad Request\r\n\r\n")
     )
 
 
-def test_an_etcd_that_stands_still_is_given_up() -> None:
-    """After `idle_seconds` without a byte, and after `seconds` however much comes."""
+def test_an_endless_or_stalled_stream_times_out() -> None:
 
     def for_ever(connection: socket.socket) -> None:
         serving(Answer(data=iter(lambda: message(bytes(1024), 1 << 40), b"")))(connection)
@@ -186,7 +180,6 @@ def test_an_etcd_that_stands_still_is_given_up() -> None:
     assert said == "no snapshot from etcd: nothing was received for 0.2 s"
 
 
-def test_nobody_there() -> None:
-    """The reason is the system's."""
+def test_a_closed_port_fails_with_connection_refused() -> None:
     with pytest.raises(SnapshotFailed, match="connection refused"):
         read(f"http://127.0.0.1:{free_port()}")

@@ -1,5 +1,7 @@
-"""Real etcds whose users are on, asked by nobody in particular (a refusal is no silence), and by
-one of their users."""
+"""Calls to real etcd with authentication enabled, with and without a user.
+
+A member that denies access must not look like a member that is down.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +44,7 @@ ROOT = "root:secret"
 
 @pytest.fixture(params=VERSIONS)
 def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdCluster]:
-    """Three members whose users are on."""
+    """Yield a cluster of three members with authentication enabled."""
     with etcd_cluster(str(request.param), 3, tmp_path / "etcd") as cluster:
         enable_users(cluster.version, cluster.members[0].client_url, ROOT)
         yield cluster
@@ -61,8 +63,7 @@ def progress(cluster: EtcdCluster, member: int = 0, asking: EtcdUser | None = No
     return events[0]
 
 
-def test_who_serves_is_seen_without_a_user(guarded: EtcdCluster) -> None:
-    """Ids, leader, term, indexes and sizes are those that etcd tells its root user."""
+def test_status_without_a_user_matches_what_root_sees(guarded: EtcdCluster) -> None:
     for member in guarded.members:
         told = Gateway(member.client_url, PATIENCE).status()
         words = ("endpoint", "status", "-w", "json")
@@ -80,7 +81,7 @@ def test_who_serves_is_seen_without_a_user(guarded: EtcdCluster) -> None:
 
 
 def test_a_probe_reads_fsyncs_without_a_user(guarded: EtcdCluster) -> None:
-    """Only when it is asked to.  The totals rise with a write."""
+    """It reads them only on request.  The totals rise with a write."""
     events: queue.SimpleQueue[object] = queue.SimpleQueue()
     url = guarded.members[0].client_url
 
@@ -100,8 +101,8 @@ def test_a_probe_reads_fsyncs_without_a_user(guarded: EtcdCluster) -> None:
     assert after.seconds > before.seconds > 0
 
 
-def test_a_quorum_that_serves_is_seen_without_a_user(guarded: EtcdCluster) -> None:
-    """Progress is shown, and the list read, which says what is refused."""
+def test_progress_and_the_member_list_are_available_without_a_user(guarded: EtcdCluster) -> None:
+    """The list also reports that access was denied."""
     assert progress(guarded) == ProgressMade(member="m")
     listing = Gateway(guarded.members[0].client_url, PATIENCE).list_members()
     assert {entry.name for entry in listing.members} == {"m0", "m1", "m2"}
@@ -111,8 +112,9 @@ def test_a_quorum_that_serves_is_seen_without_a_user(guarded: EtcdCluster) -> No
     assert {entry.id for entry in by_peer.members} == {entry.id for entry in listing.members}
 
 
-def test_a_change_is_refused_for_certain(guarded: EtcdCluster) -> None:
-    """It says who may not, and that nothing was changed."""
+def test_a_membership_change_without_a_user_is_refused_for_lack_of_access(
+    guarded: EtcdCluster,
+) -> None:
     gateway = Gateway(guarded.members[0].client_url, PATIENCE)
     with pytest.raises(GatewayError) as caught:
         gateway.remove_member(guarded.members[1].member_id())
@@ -120,7 +122,7 @@ def test_a_change_is_refused_for_certain(guarded: EtcdCluster) -> None:
 
 
 def test_a_lost_quorum_is_seen_without_a_user(guarded: EtcdCluster) -> None:
-    """The survivor still says how it is, and that it knows no leader; no list, no progress."""
+    """The survivor still reports its status, but listing and progress fail."""
     survivor = guarded.members[0]
     for member in guarded.members[1:]:
         member.kill()
@@ -132,8 +134,9 @@ def test_a_lost_quorum_is_seen_without_a_user(guarded: EtcdCluster) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_full_etcd_is_seen_without_a_user(version: str, tmp_path: Path) -> None:
-    """It refuses writes, and serves: a quorum answers, and the alarm is told."""
+def test_a_full_etcd_shows_its_alarm_and_progress_without_a_user(
+    version: str, tmp_path: Path
+) -> None:
     with etcd_cluster(version, 1, tmp_path / "etcd", "--quota-backend-bytes=65536") as full:
         member = full.members[0]
         put = {"key": "a2V5", "value": "eHh4" * 5000}
@@ -145,8 +148,7 @@ def test_a_full_etcd_is_seen_without_a_user(version: str, tmp_path: Path) -> Non
         assert progress(full) == ProgressMade(member="m")
 
 
-def test_a_refusal_of_which_nothing_more_is_told_stays_one() -> None:
-    """What answers nothing else has refused, and that for certain."""
+def test_status_raises_the_access_error_if_its_fallback_fails_too() -> None:
     said = b'{"message":"etcdserver: user name is empty","code":3}'
     answer = b"HTTP/1.1 400 Bad Request\r\nContent-Length: %d\r\n\r\n%b" % (len(said), said)
     with peer(answering(answer)) as url:
@@ -156,7 +158,6 @@ def test_a_refusal_of_which_nothing_more_is_told_stays_one() -> None:
 
 
 def test_a_user_with_the_role_root_may_do_everything(guarded: EtcdCluster) -> None:
-    """The list, its changes and progress, as if there were no users."""
     root = user()
     gateway = Gateway(guarded.members[0].client_url, PATIENCE, root)
     assert gateway.list_members().refusal == ""
@@ -169,8 +170,8 @@ def test_a_user_with_the_role_root_may_do_everything(guarded: EtcdCluster) -> No
     assert root.token not in repr(made)
 
 
-def test_a_snapshot_is_for_those_with_a_token(guarded: EtcdCluster) -> None:
-    """etcd gives it to no one else, and executors hold no password."""
+def test_a_snapshot_requires_a_token(guarded: EtcdCluster) -> None:
+    """Executors get a token, because they have no password."""
     root, url = user(), guarded.members[0].client_url
     Gateway(url, PATIENCE, root).list_members()
     with LiveSnapshot(url, idle_seconds=60, seconds=60, user_token=root.token) as snapshot:
@@ -180,12 +181,15 @@ def test_a_snapshot_is_for_those_with_a_token(guarded: EtcdCluster) -> None:
             pass
 
 
-def test_who_started_since_then_takes_the_next_token(guarded: EtcdCluster) -> None:
-    """A member keeps tokens in memory alone.  Once its status was asked for, the next write brings
-    a token that it takes, too, so that its executor can back it up."""
+def test_a_restarted_member_accepts_the_token_from_a_later_probe(guarded: EtcdCluster) -> None:
+    """A member keeps tokens only in memory.
+
+    After a status request to it, the next test write yields a token that it accepts, so that its
+    executor can back it up.
+    """
     root, (first, _, restarted) = user(), guarded.members
     Gateway(first.client_url, PATIENCE, root).list_members()
-    # At its end it writes down what it has applied, and won't apply the login again.
+    # A clean shutdown saves the applied index, so the login is not replayed.
     restarted.signal(signal.SIGTERM)
     assert restarted.process is not None
     restarted.process.wait(PATIENCE)
@@ -206,14 +210,14 @@ def test_who_started_since_then_takes_the_next_token(guarded: EtcdCluster) -> No
 
 
 def test_a_token_outlives_the_quorum(guarded: EtcdCluster) -> None:
-    """A survivor still takes the last one; no new one is to be had."""
+    """A survivor still accepts the last token, although no new token can be issued."""
     root, survivor = user(), guarded.members[0]
     Gateway(survivor.client_url, PATIENCE, root).list_members()
     for member in guarded.members[1:]:
         member.kill()
     until(lambda: not survivor.status().leader, "the survivor knows no leader")
     health = Gateway(survivor.client_url, PATIENCE, root).status()
-    # Which is in Status alone: it took the token.
+    # Only Status reports this error, so the token was accepted.
     assert health.errors == ("etcdserver: no leader",)
     url = survivor.client_url
     with LiveSnapshot(url, idle_seconds=60, seconds=60, user_token=root.token) as snapshot:
@@ -221,7 +225,7 @@ def test_a_token_outlives_the_quorum(guarded: EtcdCluster) -> None:
 
 
 def test_users_may_be_switched_off_and_on_again(guarded: EtcdCluster) -> None:
-    """An etcd of 3.4 refuses an old token even when it has no users any more."""
+    """etcd 3.4 rejects an old token even after authentication is disabled."""
     root, url = user(), guarded.members[0].client_url
     gateway = Gateway(url, PATIENCE, root)
     for switch in ("disable", "enable", "disable"):
@@ -233,7 +237,7 @@ def test_users_may_be_switched_off_and_on_again(guarded: EtcdCluster) -> None:
 
 
 def test_a_changed_password_is_read_again(guarded: EtcdCluster) -> None:
-    """It is refused until the file has it, too, which does not look like a lost quorum."""
+    """Until the file has the new password, logins fail, but that does not look like quorum loss."""
     url, held = guarded.members[0].client_url, ["secret"]
     root = EtcdUser(lambda: ("root", held[0]))
     gateway = Gateway(url, PATIENCE, root)
@@ -246,9 +250,8 @@ def test_a_changed_password_is_read_again(guarded: EtcdCluster) -> None:
     until(lambda: gateway.list_members().refusal == "", "the new password is taken")
 
 
-def test_a_slow_login_is_waited_for_by_those_who_ask_later() -> None:
-    """However short they ask: it goes on, and nobody begins another one, which would make a busy
-    etcd slower still."""
+def test_later_calls_share_a_slow_login_in_progress() -> None:
+    """The login outlasts their timeouts.  A second login would slow a busy etcd further."""
     logins, ready = [], threading.Event()
 
     def serve(connection: socket.socket) -> None:
@@ -279,8 +282,7 @@ def test_a_slow_login_is_waited_for_by_those_who_ask_later() -> None:
         assert len(logins) == 1
 
 
-def test_one_who_may_read_nothing_finds_the_members(guarded: EtcdCluster) -> None:
-    """An application's user is told whom the cluster consists of."""
+def test_a_user_without_permissions_can_list_the_members(guarded: EtcdCluster) -> None:
     url = guarded.members[0].client_url
     etcdctl(guarded.version, url, "user", "add", "app:secret", user=ROOT)
     listing = Gateway(url, PATIENCE, user("app")).list_members()
@@ -288,8 +290,7 @@ def test_one_who_may_read_nothing_finds_the_members(guarded: EtcdCluster) -> Non
     assert "permission denied" in listing.refusal
 
 
-def test_a_file_that_cannot_be_read_is_told_with_the_refusal(guarded: EtcdCluster) -> None:
-    """Nothing stops for it."""
+def test_an_unreadable_credentials_file_is_reported_with_the_refusal(guarded: EtcdCluster) -> None:
 
     def credentials() -> tuple[str, str]:
         raise BadUsage("-etcd-credentials-file=x: is empty")
@@ -298,8 +299,10 @@ def test_a_file_that_cannot_be_read_is_told_with_the_refusal(guarded: EtcdCluste
     assert listing.refusal == ("etcdserver: user name is empty; -etcd-credentials-file=x: is empty")
 
 
-def test_a_file_that_can_be_read_no_more_counts_as_it_was(guarded: EtcdCluster) -> None:
-    """It was a pipe, or is just replaced; that is told only if it made a difference."""
+def test_the_last_known_credentials_are_used_if_the_file_is_unreadable(
+    guarded: EtcdCluster,
+) -> None:
+    """It may have been a pipe, or is being replaced.  That is reported only if the login fails."""
 
     def credentials() -> tuple[str, str]:
         raise BadUsage("-etcd-credentials-file=x: is empty")
@@ -314,9 +317,13 @@ def test_a_file_that_can_be_read_no_more_counts_as_it_was(guarded: EtcdCluster) 
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_token_of_the_cluster_before_keeps_nobody_waiting(version: str, tmp_path: Path) -> None:
-    """etcd does not refuse a token from beyond what it has applied, but waits; a cluster that a
-    reseed made does, too.  It says how it is all the same, and then it is asked for a token."""
+def test_a_token_from_the_previous_cluster_does_not_block_calls(
+    version: str, tmp_path: Path
+) -> None:
+    """etcd waits on a token from beyond its applied index, as happens after a reseed.
+
+    The status is still read, and then a new token is requested.
+    """
     root = user()
     with etcd_cluster(version, 1, tmp_path / "before") as before:
         url = before.members[0].client_url
@@ -327,5 +334,5 @@ def test_a_token_of_the_cluster_before_keeps_nobody_waiting(version: str, tmp_pa
     with etcd_cluster(version, 1, tmp_path / "after") as after:
         url = after.members[0].client_url
         enable_users(version, url, ROOT)
-        assert Gateway(url, 8.0, root).status().serving_voter  # it waits for half of that
+        assert Gateway(url, 8.0, root).status().serving_voter  # waits part of the timeout
         assert Gateway(url, PATIENCE, root).list_members().refusal == ""

@@ -35,7 +35,7 @@ FAST_LOGIN = "--bcrypt-cost=4"
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For a loaded machine."""
+    """Lengthen the watch's timeouts for a loaded machine."""
     monkeypatch.setattr(watch, "LOOK_SECONDS", PATIENCE)
     monkeypatch.setattr(watch, "_START_SECONDS", PATIENCE)
 
@@ -92,7 +92,7 @@ class Etcd:
         until(lambda: self.taken and self.taken[-1].number >= revision, f"revision {revision}")
 
     def stored(self, bucket: bytes) -> list[tuple[bytes, bytes]]:
-        """The bucket's entries in a snapshot."""
+        """Take a snapshot, and return its entries in `bucket`."""
         path = self.process.folder / "snapshot.db"
         options: dict[str, Any] = {"user_token": self.token, "tls_identity": self.tls_identity}
         with LiveSnapshot(self.url, idle_seconds=LIMIT, seconds=LIMIT, **options) as snapshot:
@@ -119,6 +119,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @contextmanager
 def secured(version: str, folder: Path, certificates: Path, *options: str) -> Iterator[Etcd]:
+    """Run one member that requires client certificates and has a root user, with auth still off."""
     ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
     tls = (f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={ca}")
     quick = ("--heartbeat-interval=10", "--election-timeout=100", FAST_LOGIN)
@@ -159,7 +160,7 @@ def as_stored(revisions: Sequence[Revision]) -> list[tuple[bytes, bytes]]:
     ]
 
 
-def test_hands_over_exactly_what_etcd_stores(etcd: Etcd) -> None:
+def test_watch_delivers_exactly_what_etcd_stores(etcd: Etcd) -> None:
     """A backlog of more than HTTP/2's window in one message, and then live changes."""
     etcd.enable_users()
     client, operations = etcd.client, etcd.client.transactions
@@ -187,8 +188,8 @@ def test_hands_over_exactly_what_etcd_stores(etcd: Etcd) -> None:
     assert closed[-1].number == last
 
 
-def test_knows_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
-    """There are more than one request takes, and an ID is granted again."""
+def test_watch_finds_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
+    """There are more leases than fit in one request, and one ID is granted twice."""
     etcd.enable_users()
     for n in (*range(1, 121), -5):
         etcd.put(f"k{n}", lease=etcd.client.lease(600 + n, lease_id=n).id)
@@ -232,7 +233,9 @@ def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificate
 
 
 @pytest.mark.parametrize("tls", [False, True])
-def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) -> None:
+def test_watch_works_without_a_metrics_endpoint(
+    tmp_path: Path, certificates: Path, tls: bool
+) -> None:
     ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
     scheme, tls_identity = (
         ("https", identity_from_files(ca, certificate, key)) if tls else ("http", None)
@@ -252,7 +255,7 @@ def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) 
             assert following.look() == (header.revision, Users(0, enabled=False))
 
 
-def test_sees_the_users_as_a_snapshot_has_them_and_writes_nothing(etcd: Etcd) -> None:
+def test_watch_reads_the_stored_auth_state_without_writing(etcd: Etcd) -> None:
     following = etcd.watch(1)
 
     def disable() -> None:
@@ -273,8 +276,8 @@ def test_sees_the_users_as_a_snapshot_has_them_and_writes_nothing(etcd: Etcd) ->
     etcd.wait_for(etcd.put("the stream goes on"))
 
 
-def test_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
-    """Also when it is the delete that 3.4.23 would leave out."""
+def test_watch_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
+    """This includes a compacted delete, which etcd 3.4.23 would silently omit."""
     before = etcd.put("a")
     etcd.client.delete("a")
     etcd.client.compact(before + 1, physical=True)
@@ -285,7 +288,9 @@ def test_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
     assert [one.number for one in etcd.taken] == [before + 2]
 
 
-def test_reports_too_long_a_message_as_missed(etcd: Etcd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_reports_an_oversized_message_as_missed(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(watch, "MESSAGE_BYTES_MAX", 10_000)
     following = etcd.watch(1)
     following.look()
@@ -295,7 +300,7 @@ def test_reports_too_long_a_message_as_missed(etcd: Etcd, monkeypatch: pytest.Mo
     assert [one.number for one in etcd.taken] == [small]
 
 
-def test_says_why_it_cannot_watch(etcd: Etcd) -> None:
+def test_watch_reports_a_wrong_cluster_or_missing_permission(etcd: Etcd) -> None:
     etcd.put("a")
     assert "another cluster answers" in str(failure(etcd.watch(1, cluster_id="1" * 16)))
     etcd.add_user("other")
@@ -308,7 +313,7 @@ def test_says_why_it_cannot_watch(etcd: Etcd) -> None:
     assert etcd.taken == []
 
 
-def test_fails_when_the_member_is_frozen_or_gone(
+def test_watch_fails_when_the_member_is_frozen_or_gone(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     following = etcd.watch(1)
@@ -321,7 +326,9 @@ def test_fails_when_the_member_is_frozen_or_gone(
         assert not isinstance(failure(one), RevisionCompacted)
 
 
-def test_fails_when_revisions_stop_arriving(etcd: Etcd, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_fails_when_revisions_stop_arriving(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An idle stream is no failure."""
     monkeypatch.setattr(watch, "STALL_SECONDS", 0.0)
     go_on = threading.Event()
@@ -336,7 +343,7 @@ def test_fails_when_revisions_stop_arriving(etcd: Etcd, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_goes_on_when_the_database_is_full(
+def test_watch_continues_when_the_database_is_full(
     version: str, tmp_path: Path, certificates: Path
 ) -> None:
     with secured(version, tmp_path, certificates, "--quota-backend-bytes=200000") as etcd:
@@ -355,8 +362,8 @@ def test_goes_on_when_the_database_is_full(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_needs_no_quorum(version: str, tmp_path: Path) -> None:
-    """Without a leader the TTL is unknown, and the revision is handed over all the same."""
+def test_watch_needs_no_quorum(version: str, tmp_path: Path) -> None:
+    """Without a leader the TTL is unknown, but the revision is still delivered."""
     with etcd_cluster(version, 2, tmp_path, FAST_LOGIN) as cluster, ExitStack() as stack:
         leader = cluster.leading()
         etcd = Etcd(next(one for one in cluster.members if one is not leader), None, stack)

@@ -1,4 +1,4 @@
-"""The watch against streams that a sound etcd does not send."""
+"""The watch against streams that a healthy etcd does not send."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def answer(*revisions: int, cluster: int = CLUSTER, **fields: object) -> bytes:
 
 
 def outcome(serve: Callable[[socket.socket], None]) -> tuple[list[int], EtcdMesosError]:
-    """The revisions that a watch after revision 4 hands over, and its error."""
+    """Return the revisions that a watch after revision 4 delivers, and its error."""
     taken: list[Revision] = []
     with peer(serve) as url, closing(Watch(url, f"{CLUSTER:016x}", 4, taken.extend)) as following:
         assert following._ended.wait(LIMIT)
@@ -56,7 +56,7 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["gap", "repeat", "cluster", "cancel", "garbage", "cut", "end", "status"],
 )
-def test_hands_over_all_revisions_before_a_fault(
+def test_watch_delivers_all_revisions_before_a_fault(
     rest: bytes, trailers: dict[str, str] | None, missed: bool, said: str
 ) -> None:
     good = answer(created=True) + answer(4, 4, 5) + answer(6, 6)
@@ -66,7 +66,7 @@ def test_hands_over_all_revisions_before_a_fault(
     assert isinstance(error, RevisionCompacted) == missed
 
 
-def test_reports_a_server_that_is_not_grpc() -> None:
+def test_watch_reports_a_server_that_is_not_grpc() -> None:
     def serve(connection: socket.socket) -> None:
         connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         while connection.recv(65536):

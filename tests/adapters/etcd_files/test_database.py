@@ -14,7 +14,7 @@ from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
 
 
 def write(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
-    """All of `texts`, where no key may be there yet."""
+    """Write all of `texts`.  None of the keys may exist yet."""
     wanted = [Entry(key=key, value=value) for key, value in texts.items()]
     for first in range(0, len(wanted), 100):
         batch = [Difference(in_backup=one, in_cluster=None) for one in wanted[first : first + 100]]
@@ -46,7 +46,7 @@ def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
         assert len(found) == 0
 
 
-def test_what_is_no_snapshot_is_refused(tmp_path):
+def test_a_file_that_is_not_a_snapshot_is_rejected(tmp_path):
     for content in (b"", b"text", b"\0" * 8192):
         path = tmp_path / "file"
         path.write_bytes(content)

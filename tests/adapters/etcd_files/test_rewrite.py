@@ -27,13 +27,15 @@ LAST = 41
 
 
 def put(number: int, key: bytes = b"key", size: int = 1, lease: int = 0, ttl: int = 0) -> Revision:
+    """Return revision `number`, which puts `key` with a value of `size` bytes."""
     entry = encoded({1: key, 2: number, 3: number, 4: 1, 5: bytes(size), 6: lease})
     return Revision(number, 0.0, (Change(False, entry),), ((lease, ttl),) if lease else ())
 
 
 @pytest.fixture(scope="module")
 def snapshot(tmp_path_factory) -> Path:
-    """With branches, overflow pages, inline buckets, free pages, and lease 1 of 1,000 s."""
+    """Return a snapshot with branch, overflow and free pages, inline buckets, and lease 1 with a
+    TTL of 1,000 s."""
     folder = tmp_path_factory.mktemp("snapshot")
     with running(VERSIONS[-1], folder) as etcd:
         etcd.call("Lease/LeaseGrant", {1: 1000, 2: 1})
@@ -82,7 +84,7 @@ def test_a_missing_revision_is_named(snapshot, tmp_path, revisions, until, missi
 
 
 @pytest.mark.parametrize("error", [ValueError("x"), IndexError("x"), OSError("x")])
-def test_revisions_are_read_only_as_far_as_needed_and_may_fail(snapshot, tmp_path, error):
+def test_revisions_are_read_lazily_and_their_errors_propagate(snapshot, tmp_path, error):
     def revisions(last):
         yield from map(put, range(LAST + 1, last + 1))
         raise error
@@ -122,7 +124,7 @@ def test_reports_the_guessed_ttls_of_leases_that_have_a_key(snapshot, tmp_path):
 
 
 @given(st.data())
-def test_damage_never_gets_a_new_hash(snapshot, data):
+def test_a_damaged_snapshot_is_rejected_and_not_rehashed(snapshot, data):
     content = bytearray(snapshot.read_bytes())
     at = data.draw(st.integers(0, len(content) - 1))
     if data.draw(st.booleans()):
@@ -149,7 +151,7 @@ def test_damage_never_gets_a_new_hash(snapshot, data):
         max_size=4,
     )
 )
-def test_damage_below_a_valid_hash_raises_no_other_error(snapshot, changes):
+def test_damage_under_a_valid_hash_raises_only_not_readable(snapshot, changes):
     """etcd also hashes a database that was damaged on a member's disk."""
     content = bytearray(snapshot.read_bytes()[:-32])
     for page, offset, wrong in changes:
@@ -181,7 +183,7 @@ print((peak() - before) * 1024)
 """
 
 
-def test_memory_is_a_fraction_of_the_size(snapshot, tmp_path):
+def test_rewriting_uses_less_memory_than_half_the_file_size(snapshot, tmp_path):
     command = [sys.executable, "-c", _GROWTH, snapshot, tmp_path / "first", tmp_path / "second"]
     root = Path(__file__).parents[3]
     done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, cwd=root)

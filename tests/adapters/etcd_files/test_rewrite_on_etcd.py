@@ -43,7 +43,7 @@ STEPS = st.lists(STEP, min_size=4, max_size=20)
 
 
 class Client:
-    """Carries out steps."""
+    """Runs the generated steps against etcd, and records the results."""
 
     def __init__(self, etcd: Etcd, record: Record) -> None:
         self._etcd, self._record = etcd, record
@@ -96,12 +96,12 @@ class Client:
         return encoded({1: b"k%02d" % key, 2: value, 3: self._leases.get(lease, 0)})
 
     def ttls(self) -> dict[int, int]:
-        """Of the leases that exist now."""
+        """Return the TTLs of the leases that exist now."""
         return {lease: self.granted[lease] for lease in self._leases.values()}
 
 
 def assert_usable(etcd: Etcd) -> None:
-    """Every page of the keys is changed or freed, and then the file is copied."""
+    """Assert that etcd can change or free every page of keys, and then defragment."""
     revision = etcd.revision()
     etcd.call("KV/Put", {1: b"new", 2: b"1"})
     etcd.call("KV/DeleteRange", ALL_KEYS)
@@ -112,7 +112,10 @@ def assert_usable(etcd: Etcd) -> None:
 
 
 def assert_restores(version, path, record: Record, revision, compacted, ttls) -> None:
-    """`compacted` is a compaction with which the source had that revision."""
+    """Assert that etcd, restored from `path`, matches the recorded state at `revision`.
+
+    `compacted` is a compaction revision under which the source had that revision.
+    """
     with running(version, path.with_suffix(".etcd"), path) as etcd:
         keys = record.keys[revision]
         assert (etcd.revision(), etcd.keys()) == (revision, keys)

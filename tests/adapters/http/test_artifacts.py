@@ -1,4 +1,4 @@
-"""The artifact server: what is served under a hash is what has that hash, whatever happens."""
+"""The artifact server always serves the content that matches the hash in the URI."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from etcdmesos.adapters.http.artifacts import ArtifactServer
 from etcdmesos.errors import BadUsage, Unavailable
 
 DIRECT = build_opener(ProxyHandler({}))
-"""Without the proxy that the environment may name."""
+"""An opener that ignores proxy settings in the environment."""
 BIG = os.urandom(1024 * 1024) * 25 + b"end"
 SMALL = b"#!/bin/sh\necho hello\n"
 
@@ -52,7 +52,6 @@ def fetch(uri: str, method: str = "GET") -> tuple[int, http.client.HTTPMessage, 
 
 
 def test_a_file_is_served_under_its_hash(server: ArtifactServer) -> None:
-    """The URI holds the hash and the (escaped) name, the answer the length and the bytes."""
     for name, content in (("etcd", BIG), ("etcd-mesos executor", SMALL)):
         sha256 = hashlib.sha256(content).hexdigest()
         assert server.sha256(name) == sha256
@@ -64,13 +63,13 @@ def test_a_file_is_served_under_its_hash(server: ArtifactServer) -> None:
         assert headers["Content-Length"] == str(len(content))
 
 
-def test_head_says_the_length_and_sends_no_body(server: ArtifactServer) -> None:
-    """Mesos' fetcher asks so before it makes room in its cache."""
+def test_head_returns_the_length_and_no_body(server: ArtifactServer) -> None:
+    """Mesos' fetcher sends HEAD before it makes room in its cache."""
     status, headers, body = fetch(server.uri("etcd", "127.0.0.1"), "HEAD")
     assert (status, headers["Content-Length"], body) == (200, str(len(BIG)), b"")
 
 
-def test_anything_else_is_not_found_in_one_line(server: ArtifactServer, tmp_path: Path) -> None:
+def test_any_other_path_gets_a_one_line_404(server: ArtifactServer, tmp_path: Path) -> None:
     """No listing, no traversal, no file under another's hash."""
     etcd, other = server.sha256("etcd"), server.sha256("etcd-mesos executor")
     paths = [
@@ -84,10 +83,10 @@ def test_anything_else_is_not_found_in_one_line(server: ArtifactServer, tmp_path
 
 
 @pytest.mark.parametrize("how", ["replaced", "overwritten", "truncated", "removed", "in place"])
-def test_what_is_served_survives_whatever_is_done_to_the_file(
+def test_changing_the_file_on_disk_does_not_change_the_artifact(
     server: ArtifactServer, files: dict[str, Path], how: str
 ) -> None:
-    """An upgrade on disk, in any way, before or during a download, changes nothing here."""
+    """An upgrade may replace the file before or during a download."""
     path = files["etcd"]
     with DIRECT.open(server.uri("etcd", "127.0.0.1"), timeout=60) as download:
         begun = download.read(1000)
@@ -108,8 +107,7 @@ def test_what_is_served_survives_whatever_is_done_to_the_file(
     assert fetch(server.uri("etcd", "127.0.0.1"))[2] == BIG
 
 
-def test_several_agents_at_once_and_one_that_is_slow(server: ArtifactServer) -> None:
-    """Eight downloads at once are all whole, while a ninth reads nothing."""
+def test_a_stalled_download_does_not_block_concurrent_downloads(server: ArtifactServer) -> None:
     uri = server.uri("etcd", "127.0.0.1")
     with DIRECT.open(uri, timeout=60), ThreadPoolExecutor(8) as agents:
         bodies = list(agents.map(lambda _: fetch(uri)[2], range(8)))
@@ -128,11 +126,11 @@ def test_memory_does_not_grow_with_the_downloads(server: ArtifactServer) -> None
 
 
 def resident() -> int:
-    """Bytes of memory this process has in use now."""
+    """Return this process's resident memory in bytes."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-def test_a_download_under_way_does_not_hold_close_up(server: ArtifactServer) -> None:
+def test_close_aborts_a_download_in_progress(server: ArtifactServer) -> None:
     """The scheduler can always stop."""
     with DIRECT.open(server.uri("etcd", "127.0.0.1"), timeout=60) as download:
         download.read(1000)
@@ -144,8 +142,7 @@ def test_a_download_under_way_does_not_hold_close_up(server: ArtifactServer) -> 
             download.read()
 
 
-def test_no_copy_stays_behind(files: dict[str, Path], tmp_path: Path) -> None:
-    """The copies have no name and are gone with close()."""
+def test_close_releases_the_temporary_copies(files: dict[str, Path], tmp_path: Path) -> None:
     before = open_files()
     server = ArtifactServer(files, "127.0.0.1", 0)
     assert len(open_files()) == len(before) + 2
@@ -187,16 +184,16 @@ def test_an_unusable_binary_is_a_usage_error_with_its_path(tmp_path: Path) -> No
         assert str(caught.value) == line.format(path)
 
 
-def test_no_room_for_a_copy_may_pass(
+def test_failing_to_make_a_temporary_copy_is_a_retryable_error(
     files: dict[str, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A full temporary folder is not a wrong flag: a supervisor is to try again."""
+    """A full temporary folder is not a usage error, so a supervisor should retry."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     with pytest.raises(Unavailable, match=f"to {tmp_path}/missing: no such file or directory"):
         ArtifactServer(files, "127.0.0.1", 0)
 
 
-def test_a_read_only_machine_needs_another_temporary_folder(
+def test_without_a_writable_temporary_folder_the_error_suggests_tmpdir(
     files: dict[str, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", None)
@@ -205,6 +202,5 @@ def test_a_read_only_machine_needs_another_temporary_folder(
         ArtifactServer(files, "127.0.0.1", 0)
 
 
-def test_an_ipv6_host_gets_its_brackets(server: ArtifactServer) -> None:
-    """The address is one the fetcher can read."""
+def test_an_ipv6_host_is_bracketed_in_the_uri(server: ArtifactServer) -> None:
     assert server.uri("etcd", "fd00::1").startswith(f"http://[fd00::1]:{server.port}/")

@@ -1,4 +1,4 @@
-"""Clients that do nothing, at a port with TLS and without descriptors: others are answered."""
+"""The server keeps working despite idle TLS clients and a lack of file descriptors."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def hello(request: Request) -> Response:
 
 @pytest.fixture(scope="module")
 def identity(tmp_path_factory) -> Identity:
-    """Of a server here, and of who trusts it."""
+    """Return a TLS identity for both a local server and its clients."""
     folder, now = tmp_path_factory.mktemp("authority"), time.time()
     made = new_authority(now - DAY, now + DAY)
     (folder / "ca.crt").write_bytes(made.certificate)
@@ -76,10 +76,8 @@ def said(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.msg for record in caplog.records]
 
 
-def test_who_asks_over_tls_is_answered_however_many_shake_no_hand(
-    identity, caplog, monkeypatch
-) -> None:
-    """They are counted before the handshake; the first of them make room."""
+def test_idle_connections_do_not_lock_out_a_tls_client(identity, caplog, monkeypatch) -> None:
+    """Connections count before the handshake, and the oldest are closed to make room."""
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     with serving(identity.server_context()) as server, contextlib.ExitStack() as stack:
         crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS + 40)]
@@ -90,8 +88,7 @@ def test_who_asks_over_tls_is_answered_however_many_shake_no_hand(
     assert said(caplog) == ["closing connections because too many are open"]
 
 
-def test_a_handshake_that_does_not_come_to_an_end_is_cut(identity) -> None:
-    """It has as long as a request."""
+def test_an_unfinished_handshake_is_closed_after_the_request_timeout(identity) -> None:
     patience = ClientTimeouts(request=0.5, stall=60.0)
     with serving(identity.server_context(), patience) as server, connected(server) as client:
         began = time.monotonic()
@@ -99,8 +96,7 @@ def test_a_handshake_that_does_not_come_to_an_end_is_cut(identity) -> None:
         assert time.monotonic() - began < 30
 
 
-def test_a_process_without_descriptors_says_so_once(caplog, monkeypatch) -> None:
-    """And takes clients again as soon as it has some."""
+def test_lack_of_descriptors_is_logged_once_and_the_server_recovers(caplog, monkeypatch) -> None:
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with serving(None) as server, contextlib.ExitStack() as stack:

@@ -34,7 +34,7 @@ def fetched(url, **options):
 
 
 def dribbling(begin):
-    """Sends `begin`, and then one byte after the other, without end."""
+    """Return a handler that sends `begin`, and then single bytes forever."""
 
     def serve(connection):
         connection.recv(65536)
@@ -47,7 +47,7 @@ def dribbling(begin):
 
 
 def secured(serve):
-    """The same server behind TLS."""
+    """Wrap the handler `serve` in TLS."""
 
     def handle(connection):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -63,8 +63,7 @@ def secured(serve):
     [(b"HTTP/1.1 200 OK\r\nX: ", "no answer"), (HEAD, "the response is not complete")],
 )
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_the_limit_is_for_the_whole(scheme, begin, says, monkeypatch):
-    """However slowly bytes come, in the head or the body."""
+def test_the_total_timeout_ends_a_trickling_response(scheme, begin, says, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(CERTIFICATE))
     serve = dribbling(begin)
     with peer(secured(serve) if scheme == "https" else serve) as url:
@@ -72,8 +71,8 @@ def test_the_limit_is_for_the_whole(scheme, begin, says, monkeypatch):
             fetched(url.replace("http", scheme), limits=Limits(total=0.3))
 
 
-def test_an_address_that_leads_nowhere_leaves_time_for_the_next(monkeypatch):
-    """As a host's IPv6 address does where packets to it are dropped."""
+def test_an_unresponsive_address_leaves_time_for_the_next_address(monkeypatch):
+    """For example, packets to a host's IPv6 address may be dropped."""
 
     class Lossy(socket.socket):
         def connect(self, address):
@@ -95,8 +94,8 @@ def test_an_address_that_leads_nowhere_leaves_time_for_the_next(monkeypatch):
         assert fetched(url, limits=Limits(total=3.0)) == b"here"
 
 
-def test_who_answered_last_is_asked_first(monkeypatch):
-    """Of several addresses one may swallow what is sent there, and cost seconds each time."""
+def test_the_address_that_last_worked_is_tried_first(monkeypatch):
+    """An address that drops packets would otherwise cost seconds on every request."""
     tried = []
 
     class Noting(socket.socket):
@@ -115,15 +114,15 @@ def test_who_answered_last_is_asked_first(monkeypatch):
     assert tried == ["127.0.0.9", "127.0.0.1", "127.0.0.1"]
 
 
-def test_an_address_to_which_there_is_no_way_counts_for_nothing(monkeypatch):
-    """As a host's IPv6 address where there is IPv4 alone: it is not why a server is missing."""
+def test_an_unroutable_address_does_not_mask_the_real_error(monkeypatch):
+    """An example is a host's IPv6 address on an IPv4-only network."""
     with name_servers(monkeypatch, ended=["127.0.0.1", "fe80::1"]):
         with pytest.raises(NotConnected, match=r"^connection refused$"):
             fetched(f"http://ended:{free_port()}/")
 
 
 def test_a_name_is_looked_up_again_after_a_lack_of_threads(monkeypatch):
-    """A server that has moved meanwhile would be missing until the next start."""
+    """Otherwise a server that has moved would be unreachable until the next restart."""
 
     def refuse(_thread):
         raise RuntimeError("can't start new thread")
@@ -140,14 +139,14 @@ def test_a_name_is_looked_up_again_after_a_lack_of_threads(monkeypatch):
         assert address() == "127.0.0.2"
 
 
-def test_a_server_that_stalls_is_given_up_before_the_limit_for_the_whole():
+def test_a_stalled_server_hits_the_idle_timeout_before_the_total_timeout():
     with peer(lambda connection: connection.recv(65536) and connection.recv(1)) as url:
         with pytest.raises(RequestFailed, match=r"^no answer: no data was transferred for 0.2 s$"):
             fetched(url, limits=Limits(idle=0.2, total=60.0))
 
 
-def test_a_server_that_says_nothing_is_asked_for_a_sign_of_life():
-    """By the kernel, within 10 s: a machine that lost its power closes no connection."""
+def test_tcp_keepalive_probes_a_silent_server_within_10_seconds():
+    """A machine that loses power does not close its connections."""
     timers = []
 
     def serve(connection):
@@ -162,7 +161,7 @@ def test_a_server_that_says_nothing_is_asked_for_a_sign_of_life():
 
 
 def keepalive_timers(port):
-    """In how many seconds the kernel asks, for each connection from that local port."""
+    """Return the seconds until the next keepalive, for each connection from the local `port`."""
     rows = [row.split() for row in Path("/proc/net/tcp").read_text().splitlines()[1:]]
     of_port = [row[5].split(":") for row in rows if row[1].endswith(f":{port:04X}")]
     return [int(ticks, 16) / 100 for kind, ticks in of_port if kind == "02"]
@@ -178,8 +177,7 @@ def keepalive_timers(port):
         (HEAD + b"x" * 1001, BadResponse),
     ],
 )
-def test_half_an_answer_is_none(answer, kind):
-    """Nor is one that is no HTTP, or too long."""
+def test_a_truncated_oversized_or_non_http_response_fails(answer, kind):
     with peer(answering(answer)) as url:
         with pytest.raises(kind) as caught:
             fetched(url)
@@ -188,8 +186,8 @@ def test_half_an_answer_is_none(answer, kind):
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("sent", [b"", HEAD + b"half"])
-def test_another_thread_ends_it(scheme, sent, monkeypatch):
-    """A body that would end with the connection is not taken for whole then."""
+def test_another_thread_can_cancel_a_request(scheme, sent, monkeypatch):
+    """A body without a length must not look complete when cancelling closes the connection."""
     monkeypatch.setenv("SSL_CERT_FILE", str(CERTIFICATE))
     cancellation = Cancellation()
 
@@ -208,8 +206,8 @@ def test_another_thread_ends_it(scheme, sent, monkeypatch):
             fetched(url, cancellation=cancellation)
 
 
-def test_who_refuses_a_body_and_cuts_us_off_is_heard():
-    """The reason is worth more than that the connection was cut."""
+def test_an_early_rejection_is_returned_despite_a_connection_reset():
+    """The server's reason is more useful than the reset."""
     refused = threading.Event()
 
     def serve(connection):
@@ -231,19 +229,19 @@ def test_who_refuses_a_body_and_cuts_us_off_is_heard():
 
 
 @pytest.mark.parametrize("url", ["", "ftp://h/", "http://", "http://h:x/", "http://[::1/"])
-def test_what_is_no_address_is_not_asked(url):
+def test_an_invalid_url_is_rejected_before_connecting(url):
     with pytest.raises(NotConnected, match="not an http"):
         fetched(url)
 
 
-def test_a_host_that_is_not_known_is_named():
-    """Others may have sent us there: NameNodes name DataNodes as only they may know them."""
+def test_an_unknown_host_is_named_in_the_error():
+    """It may come from a redirect: a NameNode may use DataNode names that only it can resolve."""
     host = f"datanode-{'1' * 60}"  # too long for any DNS to be asked
     with pytest.raises(NotConnected, match=f"^the host name '{host}' is not known$"):
         fetched(f"http://{host}:9864/webhdfs/v1/x?token=secret")
 
 
-def test_a_header_that_cannot_be_sent_is_not_quoted():
+def test_an_invalid_header_is_not_quoted_in_the_error():
     """It may be a secret."""
     with pytest.raises(NotConnected, match="characters") as caught:
         fetched(f"http://127.0.0.1:{free_port()}", headers={"Authorization": "planted\r\nX: y"})

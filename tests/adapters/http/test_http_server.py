@@ -1,4 +1,4 @@
-"""The host of ASGI applications: real sockets, no mocks."""
+"""The HTTP server for ASGI applications, tested with real sockets."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def hello(request: Request) -> Response:
 
 
 ARRIVED = threading.Event()
-"""Set by a request for what is slow."""
+"""Set when a request for /slow arrives."""
 
 
 async def slow(request: Request) -> Response:
@@ -80,7 +80,7 @@ def server() -> Iterator[HttpServer]:
 
 
 def get(server: HttpServer, path: str) -> http.client.HTTPResponse:
-    """The answer, to be closed; its connection goes with it.  No proxy of the environment's."""
+    """Send a GET without any proxy.  Close the returned response to close its connection."""
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     answer = direct.open(f"http://127.0.0.1:{server.port}{path}", timeout=60)
     assert isinstance(answer, http.client.HTTPResponse)
@@ -88,7 +88,6 @@ def get(server: HttpServer, path: str) -> http.client.HTTPResponse:
 
 
 def test_requests_are_answered_as_soon_as_start_returns() -> None:
-    """No waiting, no retry: start() means listening.  The free port taken is told."""
     for _ in range(5):
         server = HttpServer(app(), "127.0.0.1", 0)
         server.start()
@@ -102,7 +101,6 @@ def test_requests_are_answered_as_soon_as_start_returns() -> None:
 
 
 def test_a_port_in_use_is_a_usage_error(server: HttpServer) -> None:
-    """The line names port and host."""
     second = HttpServer(app(), "127.0.0.1", server.port)
     with pytest.raises(BadUsage, match=f"port {server.port} on 127.0.0.1 is in use"):
         second.start()
@@ -118,7 +116,6 @@ def test_a_port_in_use_is_a_usage_error(server: HttpServer) -> None:
     ],
 )
 def test_a_missing_address_is_temporary_and_a_bad_port_is_not(host, port, error, reason):
-    """One line with the address."""
     with pytest.raises(error, match=reason) as caught:
         HttpServer(app(), host, port).start()
     assert "\n" not in str(caught.value)
@@ -137,8 +134,7 @@ def test_the_port_is_free_after_close() -> None:
         second.close()
 
 
-def test_a_short_answer_under_way_ends_before_close_returns(server: HttpServer) -> None:
-    """What takes less than the grace period is not cut."""
+def test_close_lets_a_short_response_finish(server: HttpServer) -> None:
     with closing(http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)) as client:
         ARRIVED.clear()
         client.request("GET", "/slow")
@@ -147,10 +143,9 @@ def test_a_short_answer_under_way_ends_before_close_returns(server: HttpServer) 
         assert client.getresponse().read() == b"late\n"
 
 
-def test_endless_answers_are_cut_quietly_and_soon(
+def test_close_ends_endless_responses_promptly_and_logs_nothing(
     server: HttpServer, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Streams of events don't hold close() up, and leave no errors in the log."""
     responses = [get(server, "/endless") for _ in range(5)]
     for response in responses:
         assert response.read(5) == b"tick\n"
@@ -166,8 +161,8 @@ def test_endless_answers_are_cut_quietly_and_soon(
         response.close()
 
 
-def test_who_connects_while_it_closes_is_not_left_waiting(server: HttpServer) -> None:
-    """Each of many clients gets an answer, an end or a refusal."""
+def test_clients_that_connect_during_close_do_not_hang(server: HttpServer) -> None:
+    """Each client gets a response, an EOF or a refusal."""
     ends: list[bytes] = []
 
     def visit() -> None:
@@ -190,7 +185,7 @@ def test_who_connects_while_it_closes_is_not_left_waiting(server: HttpServer) ->
 
 @pytest.fixture
 def impatient() -> Iterator[HttpServer]:
-    """A server that cuts whoever is slow soon, though not whom a busy machine keeps waiting."""
+    """Yield a server whose timeouts are short, but long enough for a busy test machine."""
     server = HttpServer(app(), "127.0.0.1", 0, timeouts=ClientTimeouts(request=1.0, stall=1.0))
     server.start()
     yield server
@@ -202,7 +197,7 @@ def connected(server: HttpServer) -> socket.socket:
 
 
 def until_cut(client: socket.socket) -> bytes:
-    """What comes until the server ends the connection, within the client's time-out."""
+    """Return all bytes received until the server closes the connection."""
     came = b""
     with contextlib.suppress(ConnectionError):
         while block := client.recv(65536):
@@ -218,22 +213,20 @@ def until_cut(client: socket.socket) -> bytes:
         pytest.param(b"POST /slow HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n1", id="body"),
     ],
 )
-def test_a_request_that_does_not_come_to_an_end_is_cut(impatient: HttpServer, sent: bytes) -> None:
-    """Slow senders hold a descriptor for a moment only; the rest of a body counts as well."""
+def test_an_unfinished_request_is_disconnected(impatient: HttpServer, sent: bytes) -> None:
     with connected(impatient) as client:
         client.sendall(sent)
         until_cut(client)
 
 
-def test_a_slow_second_request_is_cut_as_well(impatient: HttpServer) -> None:
-    """A connection that was of use once is watched like any other."""
+def test_an_unfinished_second_request_is_disconnected(impatient: HttpServer) -> None:
     with connected(impatient) as client:
         client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\nGET / HT")
         assert until_cut(client).count(b"200 OK") == 1
 
 
-def test_who_takes_nothing_of_an_answer_is_cut() -> None:
-    """Slow readers do not hold a descriptor, nor the answer that waits for them."""
+def test_a_client_that_does_not_read_its_response_is_disconnected() -> None:
+    """It would hold a descriptor and the buffered response."""
     ended = threading.Event()
 
     async def hoard(request: Request) -> Response:
@@ -256,18 +249,17 @@ def test_who_takes_nothing_of_an_answer_is_cut() -> None:
     server.close()
 
 
-def test_who_takes_what_is_sent_is_not_cut(impatient: HttpServer) -> None:
-    """However long an answer goes on: only what stands still counts."""
+def test_a_client_that_keeps_reading_outlasts_the_timeouts(impatient: HttpServer) -> None:
     with get(impatient, "/endless") as answer:
         until = time.monotonic() + 2.5
         while time.monotonic() < until:
             assert answer.read(5) == b"tick\n"
 
 
-def test_who_asks_is_answered_however_many_ask_nothing(
+def test_idle_connections_do_not_lock_out_an_active_client(
     server: HttpServer, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who has been silent for the longest time makes room, and that is said once."""
+    """The connections that were idle longest are closed, and that is logged once."""
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     with contextlib.ExitStack() as stack:
         crowd = [stack.enter_context(connected(server)) for _ in range(MAX_CONNECTIONS + 50)]
@@ -280,9 +272,11 @@ def test_who_asks_is_answered_however_many_ask_nothing(
 
 
 @pytest.mark.parametrize("spares", [True, False])
-def test_who_comes_when_all_others_are_answered(spares: bool) -> None:
-    """Where files are fetched there is no room; where events are told the first one makes it, as a
-    supervisor may ask whether we live."""
+def test_a_full_server_drops_the_oldest_response_unless_it_is_protected(spares: bool) -> None:
+    """File downloads are protected.
+
+    Event streams are not, because the new client may be a supervisor's liveness check.
+    """
     patience = ClientTimeouts(request=60.0, stall=60.0, protects_responses=spares)
     server = HttpServer(app(), "127.0.0.1", 0, timeouts=patience)
     server.start()
@@ -302,9 +296,8 @@ def test_who_comes_when_all_others_are_answered(spares: bool) -> None:
             assert crowd[1].recv(1)
 
 
-def test_signals_are_left_alone() -> None:
-    """The daemon's handlers stay in place.  Which they are depends on who started the tests: a
-    shell's background job is born with SIGINT ignored."""
+def test_the_server_does_not_change_signal_handlers() -> None:
+    """The initial handlers vary: a shell starts a background job with SIGINT ignored."""
     handled = (signal.SIGINT, signal.SIGTERM)
     before = [signal.getsignal(one) for one in handled]
     server = HttpServer(app(), "127.0.0.1", 0)
@@ -316,7 +309,7 @@ def test_signals_are_left_alone() -> None:
 
 
 def test_requests_are_not_logged(server: HttpServer, caplog: pytest.LogCaptureFixture) -> None:
-    """Agents and scrapers come every second; nobody wants to read that."""
+    """Agents and scrapers send requests every second, which would flood the log."""
     with caplog.at_level(logging.DEBUG):
         get(server, "/").close()
     assert [r for r in caplog.records if r.name.startswith("uvicorn")] == []
@@ -337,8 +330,10 @@ def test_an_application_that_does_not_start_is_an_error() -> None:
     server.close()
 
 
-def test_where_there_is_no_ipv6_it_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As with a kernel that was started with ipv6.disable=1."""
+def test_listening_on_ipv6_without_kernel_support_is_a_usage_error(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """This happens when the kernel was started with ipv6.disable=1."""
 
     class Older(socket.socket):
         def __init__(self, family: int = -1, *rest: Any) -> None:
@@ -351,8 +346,7 @@ def test_where_there_is_no_ipv6_it_says_so(monkeypatch: pytest.MonkeyPatch) -> N
         listen("::1", 0)
 
 
-def test_it_listens_on_ipv6_where_there_is_one() -> None:
-    """An IPv6 address needs nothing special."""
+def test_the_server_listens_on_ipv6() -> None:
     server = HttpServer(app(), "::1", 0)
     try:
         server.start()

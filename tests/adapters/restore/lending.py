@@ -1,4 +1,4 @@
-"""A scheduler's side of restoring, served as it is in production, and an executor's download."""
+"""Runs the scheduler's restore port with a real HTTP relay, and downloads as an executor does."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SECONDS = 60.0
 
 @contextmanager
 def served(relay: Relay) -> Iterator[str]:
-    """The relay's address."""
+    """Serve `relay` over HTTP, and yield its base URL."""
     server = HttpServer(Starlette(routes=[relay.route]), "127.0.0.1", 0)
     server.start()
     try:
@@ -46,28 +46,31 @@ def served(relay: Relay) -> Iterator[str]:
 
 @frozen
 class Scheduler:
-    """The port, and what it answers."""
+    """A scheduler's restore port, and the queue of its events."""
 
     port: RestorePort
     said: queue.SimpleQueue[Event]
 
     def asks(self, command: Command) -> Event:
+        """Submit `command`, and return the next event."""
         self.port.submit(command)
         return self.said.get(timeout=60.0)
 
     def checks(self, source: Source | None = None, *refused: str, origin: str = "") -> Event:
+        """Check `source` (by default the latest backup), skipping `refused`.  Return the event."""
         wanted = source or Source()
         return self.asks(
             CheckBackup(source=wanted, origin=origin, refused=refused, seconds=SECONDS)
         )
 
     def sound(self, source: Source | None = None, *refused: str) -> RestorePoint:
-        """The point that is found."""
+        """Assert that `source` passes its check, and return its restore point."""
         event = self.checks(source, *refused)
         assert isinstance(event, BackupChecked), event
         return event.point
 
     def lends(self, point: RestorePoint, seconds: float = SECONDS) -> SnapshotPublished:
+        """Publish the snapshot of `point` at a temporary URL."""
         event = self.asks(PublishSnapshot(point=point, seconds=seconds))
         assert isinstance(event, SnapshotPublished), event
         return event
@@ -79,30 +82,32 @@ def scheduler(
     tools: Tools | None = None,
     elsewhere: Callable[[str], Target] | None = None,
 ) -> Iterator[Scheduler]:
-    relay, said = Relay(), queue.SimpleQueue[Event]()
-    nothing = Tools(etcd=Path("/nonexistent"), restorer=None)
+    """Run a restore port.  `opener` opens its own target, and `elsewhere` a target by URL."""
+    relay, events = Relay(), queue.SimpleQueue[Event]()
+    missing_tools = Tools(etcd=Path("/nonexistent"), restorer=None)
     with served(relay) as address:
         port = RestorePort(
-            said.put,
+            events.put,
             relay=relay,
             address=address,
             snapshots=Snapshots(
-                tools=tools or nothing, opener=opener, cluster=CLUSTER, open_url=elsewhere
+                tools=tools or missing_tools, opener=opener, cluster=CLUSTER, open_url=elsewhere
             ),
         )
         try:
-            yield Scheduler(port, said)
+            yield Scheduler(port, events)
         finally:
             port.close()
 
 
-def fetch_of(lent: SnapshotPublished, **changes: Any) -> FetchSnapshot:
+def fetch_of(published: SnapshotPublished, **changes: Any) -> FetchSnapshot:
+    """Return the executor's command to fetch a published snapshot, with `changes` applied."""
     fetch = FetchSnapshot(
         generation=2,
-        url=lent.url,
-        size=lent.point.size,
-        sha256=lent.point.sha256,
-        revision=lent.point.revision,
+        url=published.url,
+        size=published.point.size,
+        sha256=published.point.sha256,
+        revision=published.point.revision,
         path="reseed/2/backup.db",
         seconds=SECONDS,
         idle_seconds=2.0,
@@ -115,7 +120,7 @@ def fetched(fetch: FetchSnapshot, sandbox: Path) -> SavedSnapshot:
 
 
 class Backups:
-    """Backups that count at a target, a second apart."""
+    """Creates committed backups at a target, one second apart."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
@@ -125,9 +130,9 @@ class Backups:
     def add(self, content: bytes, origin: str = ORIGIN, revision: int = 7) -> Manifest:
         self._now += 1.0
         name = self.repository.new_name(origin, 1, 1)
-        way = self.target.prepare_upload(name + ".db", size=len(content), seconds=60.0)
-        self.target.finish(name + ".db", way, send(way, content))
-        made = Manifest(
+        upload_target = self.target.prepare_upload(name + ".db", size=len(content), seconds=60.0)
+        self.target.finish(name + ".db", upload_target, send(upload_target, content))
+        manifest = Manifest(
             name=name,
             cluster=CLUSTER,
             cluster_id="",
@@ -141,5 +146,5 @@ class Backups:
             sha256=hashlib.sha256(content).hexdigest(),
             tool="test",
         )
-        self.repository.verify_and_commit(made, seconds=10.0)
-        return made
+        self.repository.verify_and_commit(manifest, seconds=10.0)
+        return manifest

@@ -1,4 +1,4 @@
-"""Any cluster's backup, from every kind of target, by its address alone."""
+"""Restoring any cluster's backup by its URL alone, from every kind of remote target."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SENT = snapshot_like(300_000)
 
 @pytest.mark.parametrize("kind", sorted(PLACES.keys() - {"file"}))
 def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path) -> None:
-    """By a scheduler that backs up to nowhere, or elsewhere."""
+    """The scheduler needs no backup target of its own."""
     with PLACES[kind](tmp_path / "place") as place:
         backups = Backups(target_of(place))
         older, newer = backups.add(snapshot_like(1000)), backups.add(SENT, revision=9)
@@ -46,8 +46,8 @@ def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path)
             assert here.sound(damaged.source, damaged.name).name == named.name
 
 
-def test_credentials_that_make_no_sense_are_told(tmp_path: Path) -> None:
-    """The address may come over the admin interface, long after the start."""
+def test_malformed_credentials_are_reported_when_the_source_is_checked(tmp_path: Path) -> None:
+    """The URL may arrive through the admin interface, long after startup."""
 
     def elsewhere(folder: str) -> Target:
         return target_of(access(folder, "planted"))

@@ -40,6 +40,7 @@ ID = ""
 
 
 def segment(after: int, last: int, size: int = 1) -> Segment:
+    """Return a segment that puts the key log/N at each revision N after `after`, up to `last`."""
     revisions = tuple(put(n, b"log/%d" % n, size) for n in range(after + 1, last + 1))
     extent = Extent(after=after, last=last, since=float(after), until=float(last))
     return Segment(cluster_id=ID, extent=extent, revisions=revisions)
@@ -57,7 +58,7 @@ class Scheduler:
     def extends(
         self, source: Path, last: int, sandbox: Path, ends: int = 0, **changes: Any
     ) -> Path:
-        """As an executor does with the snapshot `source`."""
+        """Extend the snapshot `source` as an executor does, and return the new file."""
         url = self.asks(PublishChanges(cluster_id=ID, after=LAST, last=last, seconds=LIMIT)).url
         own = SavedSnapshot(sha256="", size=1, revision=LAST, applied_index=7, path=str(source))
         order = evolve(extend(revision=last, url=url), **{"cluster_id": ID, **changes})
@@ -92,6 +93,7 @@ def logged_keys(path: Path) -> set[int]:
 
 
 def stored(folder: Path, *segments: Segment) -> Callable[[], Target]:
+    """Store a backup at revision 30 with `segments` in `folder`, and return the target's opener."""
     folder.mkdir()
     backups = Backups(DirectoryTarget(folder))
     backup = backups.add(b"unused" + hashlib.sha256(b"unused").digest(), revision=30)
@@ -100,7 +102,7 @@ def stored(folder: Path, *segments: Segment) -> Callable[[], Target]:
     return lambda: DirectoryTarget(folder)
 
 
-def test_a_target_that_hangs_does_not_delay_what_is_in_memory(snapshot, tmp_path) -> None:
+def test_a_hanging_target_does_not_delay_the_changes_in_memory(snapshot, tmp_path) -> None:
     released, before = threading.Event(), snapshot.read_bytes()
 
     def hanging() -> Target:
@@ -123,7 +125,7 @@ def test_a_target_that_hangs_does_not_delay_what_is_in_memory(snapshot, tmp_path
 @pytest.mark.parametrize(
     ("agrees_until", "log_ends", "ends"), [(70, 60, 70), (70, 80, 80), (55, 60, 60), (LAST, 80, 80)]
 )
-def test_a_tail_stays_unless_the_log_has_other_writes(
+def test_a_snapshots_newest_writes_are_kept_unless_the_log_differs(
     snapshot, tmp_path, agrees_until, log_ends, ends
 ) -> None:
     replaced = (put(n, b"log/%d" % (1000 + n), 1) for n in range(agrees_until + 1, 71))
@@ -133,7 +135,7 @@ def test_a_tail_stays_unless_the_log_has_other_writes(
     assert logged_keys(made) == set(range(LAST + 1, ends + 1))
 
 
-def test_the_target_has_what_memory_lacks(snapshot, tmp_path) -> None:
+def test_changes_missing_from_memory_are_read_from_the_target(snapshot, tmp_path) -> None:
     opener = stored(tmp_path / "target", segment(30, 50), segment(50, 70))
     with scheduler(opener, segment(65, 90)) as here:
         found = here.asks(FindChanges(cluster_id=ID, after=LAST)).found

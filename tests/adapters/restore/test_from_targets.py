@@ -1,6 +1,6 @@
-"""From a target, through the scheduler, into a sandbox: whole, or not at all.
+"""A backup goes from a target through the scheduler into a sandbox, completely or not at all.
 
-That it works with every kind of target is in `backups/test_targets.py`, where these are at hand.
+`backups/test_targets.py` checks this for every kind of target.
 """
 
 from __future__ import annotations
@@ -47,8 +47,9 @@ def backups_at(server: FileServer) -> Backups:
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_what_may_pass_is_no_damage(server: FileServer, here: Scheduler) -> None:
-    """Cut off while it is read back: it is tried again, and good then."""
+def test_a_transient_read_failure_does_not_mark_the_backup_damaged(
+    server: FileServer, here: Scheduler
+) -> None:
     made = backups_at(server).add(CONTENT)
     server.faults.cut_reading_after = 1_000_000
     event = here.checks()
@@ -59,15 +60,17 @@ def test_what_may_pass_is_no_damage(server: FileServer, here: Scheduler) -> None
 
 
 def test_a_large_backup_has_more_time_to_be_read_back(server: FileServer, here: Scheduler) -> None:
-    """As it had to be taken, or what a slow target has could not be restored from it."""
+    """Its upload had more time too.  Otherwise it could not be restored from a slow target."""
     made = backups_at(server).add(CONTENT)
     event = here.asks(CheckBackup(source=Source(), origin="", refused=(), seconds=0.0))
     assert isinstance(event, BackupChecked)
     assert event.point.name == made.name
 
 
-def test_there_being_none_is_said(server: FileServer, here: Scheduler) -> None:
-    """None at all, none of that name, none of this framework."""
+def test_the_check_reports_that_no_matching_backup_exists(
+    server: FileServer, here: Scheduler
+) -> None:
+    """There may be none at all, none of that name, or none of this framework."""
     for source, origin, says in (
         (Source(), "", "there is no backup"),
         (Source(name="20261122T204500Z-0a0b0c0d-g1-e4"), "", "no backup 20261122T204500Z"),
@@ -85,8 +88,10 @@ def test_there_being_none_is_said(server: FileServer, here: Scheduler) -> None:
 def test_a_manifest_without_its_snapshot_is_a_damaged_backup(
     server: FileServer, here: Scheduler
 ) -> None:
-    """It is not passed over for the one before it, unless that is wanted.  Who has deleted it on
-    the server to make room has not taken it out of the index."""
+    """The previous backup is used only on request.
+
+    A file that was deleted on the server may still be in the index.
+    """
     backups = backups_at(server)
     older = backups.add(CONTENT)
     newest = backups.add(CONTENT)
@@ -100,8 +105,8 @@ def test_a_manifest_without_its_snapshot_is_a_damaged_backup(
     assert here.sound(None, newest.name).name == older.name
 
 
-def test_a_folder_that_was_copied_for_another_cluster_says_so(server: FileServer) -> None:
-    """Its backups are restored by the address of the first one."""
+def test_backups_copied_from_another_cluster_are_rejected(server: FileServer) -> None:
+    """They must be restored by the original cluster's URL."""
     backups = backups_at(server)
     backups.add(CONTENT)
     wanted = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
@@ -110,7 +115,7 @@ def test_a_folder_that_was_copied_for_another_cluster_says_so(server: FileServer
     assert "from another cluster" in event.reason
 
 
-def test_an_address_is_void_after_its_time_and_when_another_is_given(
+def test_a_download_url_is_invalid_once_expired_or_replaced(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
@@ -126,10 +131,10 @@ def test_an_address_is_void_after_its_time_and_when_another_is_given(
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_an_address_is_good_for_one_whole_fetch_and_until_the_restore_ends(
+def test_a_download_url_is_invalid_after_a_complete_fetch_or_unpublishing(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
-    """Who is cut off may try again."""
+    """An interrupted download may be retried."""
     backups_at(server).add(CONTENT)
     lent = here.lends(here.sound())
     server.faults.cut_reading_after = 1_000_000
@@ -153,10 +158,9 @@ def test_an_address_is_good_for_one_whole_fetch_and_until_the_restore_ends(
         ({"sha256": "0" * 64}, "is damaged: its SHA-256"),
     ],
 )
-def test_an_executor_keeps_only_what_was_ordered(
+def test_a_download_with_a_wrong_size_or_hash_leaves_no_file(
     server: FileServer, here: Scheduler, tmp_path: Path, changes: dict[str, object], says: str
 ) -> None:
-    """Otherwise there is no such file, and nothing half."""
     backups_at(server).add(CONTENT)
     lent = here.lends(here.sound())
     with pytest.raises(SandboxError, match=says) as caught:
@@ -166,10 +170,9 @@ def test_an_executor_keeps_only_what_was_ordered(
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_a_source_that_breaks_off_or_stalls_ends_the_fetching(
+def test_a_broken_or_stalled_target_fails_the_fetch_and_a_retry_succeeds(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
-    """Half-way, and before its first byte; the next one is whole."""
     backups_at(server).add(CONTENT)
     point = here.sound()
     server.faults.cut_reading_after = 1_000_000
@@ -184,10 +187,9 @@ def test_a_source_that_breaks_off_or_stalls_ends_the_fetching(
     assert fetched(fetch_of(here.lends(point)), tmp_path).size == len(CONTENT)
 
 
-def test_a_target_that_refuses_is_told_to_the_executor(
+def test_a_targets_error_reaches_the_executor_without_secrets(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
-    """In a line without a secret."""
     backups = backups_at(server)
     made = backups.add(CONTENT)
     point = here.sound()
@@ -197,7 +199,7 @@ def test_a_target_that_refuses_is_told_to_the_executor(
     assert "planted" not in str(caught.value)
 
 
-def test_fetching_ends_when_it_is_not_wanted_any_more(
+def test_a_cancelled_fetch_leaves_no_file(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
@@ -211,8 +213,7 @@ def test_fetching_ends_when_it_is_not_wanted_any_more(
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
 
-def test_a_damaged_snapshot_is_seen_by_its_own_hash_alone() -> None:
-    """Whatever the size of the blocks it comes in."""
+def test_the_integrity_hash_detects_damage_at_any_block_size() -> None:
     for step in (1, 7, 31, 32, 33, 1000, 5000):
         content = snapshot_like(4096)
         for damaged in (False, True):

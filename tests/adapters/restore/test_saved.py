@@ -1,4 +1,4 @@
-"""What an operator saved on the scheduler's host, with real etcds of both versions."""
+"""Restoring files that an operator saved on the scheduler's host, with both etcd versions."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def tools_of(version: str) -> Tools:
 
 @pytest.fixture
 def member(version: str, tmp_path: Path) -> Iterator[EtcdProcess]:
-    """It has 12 writes."""
+    """Yield a member that has 12 writes."""
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         one = cluster.members[0]
         for n in range(12):
@@ -58,10 +58,10 @@ def snapshot_of(member: EtcdProcess, file: Path) -> None:
     subprocess.run(command, capture_output=True, timeout=LIMIT, check=True)
 
 
-def test_a_snapshot_file_and_a_data_directory(
+def test_a_snapshot_file_or_data_directory_is_restorable_unless_damaged(
     member: EtcdProcess, here: Scheduler, tmp_path: Path
 ) -> None:
-    """Both have everything; what was saved is as it was, and damage is seen in either."""
+    """Both have every write, and the saved directory is not modified."""
     file, data = tmp_path / "saved.db", tmp_path / "saved"
     snapshot_of(member, file)
     member.signal(signal.SIGTERM)
@@ -79,8 +79,10 @@ def test_a_snapshot_file_and_a_data_directory(
     _damaged(here, file, data)
 
 
-def test_a_backup_in_a_folder_of_them(member: EtcdProcess, here: Scheduler, tmp_path: Path) -> None:
-    """By its name or as the newest, with what its manifest says; a file may be called `latest`."""
+def test_a_backup_in_a_local_folder_is_found_by_name_or_as_latest(
+    member: EtcdProcess, here: Scheduler, tmp_path: Path
+) -> None:
+    """Its details come from its manifest.  A file named `latest` takes precedence."""
     file, folder = tmp_path / "saved.db", tmp_path / "last week" / CLUSTER
     snapshot_of(member, file)
     backups = Backups(DirectoryTarget(folder))
@@ -97,11 +99,13 @@ def test_a_backup_in_a_folder_of_them(member: EtcdProcess, here: Scheduler, tmp_
     assert (nothing.name, nothing.reason) == ("", f"{tmp_path}/latest: there is no backup")
 
 
-def test_the_one_before_a_damaged_backup_in_a_folder(
+def test_damaged_backups_in_a_folder_are_skipped_from_newest_to_oldest(
     member: EtcdProcess, here: Scheduler, tmp_path: Path
 ) -> None:
-    """-restore-older goes from the newest to the oldest, also past a manifest that is damaged; and
-    then, or where `latest` is a file, there is an end."""
+    """-restore-older also skips a damaged manifest.
+
+    It stops after the oldest backup, or at once if `latest` is a file.
+    """
     file, folder = tmp_path / "saved.db", tmp_path / CLUSTER
     snapshot_of(member, file)
     backups = Backups(DirectoryTarget(folder))
@@ -119,13 +123,14 @@ def test_the_one_before_a_damaged_backup_in_a_folder(
 
 
 def damage_found(here: Scheduler, source: Source, *refused: str) -> str:
-    """The name of the one that is damaged."""
+    """Assert that the check fails, and return the damaged backup's name, if any."""
     event = here.checks(source, *refused)
     assert isinstance(event, BackupDamaged), event
     return event.name
 
 
 def _damaged(here: Scheduler, file: Path, data: Path) -> None:
+    """Damage the snapshot file and the data directory, and assert that both are rejected."""
     content = bytearray(file.read_bytes())
     content[len(content) // 2] ^= 1
     file.write_bytes(content)

@@ -1,4 +1,4 @@
-"""Keys are put back into an etcd that serves, and nobody's newer write is lost by it."""
+"""Restoring selected keys into a running etcd, without losing concurrent writes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ VERSION = "3.5.30"
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """One member, which takes fewer operations in a transaction than usual."""
+    """Yield a one-member cluster with a low limit on operations per transaction."""
     folder = tmp_path_factory.mktemp("etcd")
     with etcd_cluster(VERSION, 1, folder, "--max-txn-ops=16") as started:
         yield started
@@ -34,7 +34,7 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture
 def keys(cluster):
-    """Without any key."""
+    """Delete all keys, and return a client."""
     url = cluster.members[0].client_url
     etcdctl(VERSION, url, "del", "", "--prefix")
     return KeyClient([Gateway(url, PATIENCE)])
@@ -55,10 +55,10 @@ def texts_below(keys, prefix=b"/"):
 
 
 def told(_outcome):
-    """Nobody wants to know."""
+    """Ignore a progress report."""
 
 
-def test_what_was_deleted_or_changed_is_there_again(keys):
+def test_deleted_and_changed_keys_are_restored(keys):
     backup = {f"/orders/{n:04}": f"order {n}" for n in range(500)}
     now = {**{k: v for k, v in backup.items() if k > "/orders/0250"}, "/orders/0300": "changed"}
     others = {"/orders/new": "newer", "/others": "not asked for"}
@@ -77,8 +77,8 @@ def test_what_was_deleted_or_changed_is_there_again(keys):
     assert texts_below(keys) == {**backup, "/others": "not asked for"}
 
 
-def test_what_somebody_writes_meanwhile_stays(keys, cluster, monkeypatch):
-    """Whether that is before its page is read, or between that and the transaction."""
+def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
+    """The write may come before its page is read, or between that read and the transaction."""
     monkeypatch.setattr(paging, "PAGE_KEYS", 10)
     monkeypatch.setattr(backup_keys, "BATCH_KEYS", 5)
     backup = {f"/{n:03}": "old" for n in range(40)}
@@ -97,8 +97,8 @@ def test_what_somebody_writes_meanwhile_stays(keys, cluster, monkeypatch):
     assert texts_below(keys) == {**backup, "/001": "newest", "/030": "newest"}
 
 
-def test_leases(keys, cluster):
-    """One that has ended can't come back; one that the key has is kept."""
+def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
+    """An expired lease cannot be restored.  A key keeps its current lease."""
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
@@ -142,8 +142,8 @@ def test_keeps_keys_that_gain_a_lease_before_the_write(keys, cluster):
         assert texts_below(keys)[key] == "held"
 
 
-def test_an_answer_that_is_lost_changes_nothing(keys, monkeypatch):
-    """The transaction is sent again, and finds its own work."""
+def test_a_lost_response_does_not_change_the_outcome(keys, monkeypatch):
+    """The transaction is retried, and recognizes its own writes."""
     lost = []
 
     def call(gateway, path, request, within=None):
@@ -161,9 +161,8 @@ def test_an_answer_that_is_lost_changes_nothing(keys, monkeypatch):
     assert texts_below(keys) == {"/a": "1", "/b": "2"}
 
 
-def test_values_larger_than_pages_and_requests(tmp_path):
-    """One that etcd took is read alone, however large it is; one that it does not take is named,
-    and does not keep the others from being put back."""
+def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
+    """A value that etcd already has is read on its own, even if it exceeds the page size."""
     mib = 1024 * 1024
     with etcd_cluster(VERSION, 1, tmp_path / "etcd", f"--max-request-bytes={10 * mib}") as cluster:
         keys = KeyClient([Gateway(cluster.members[0].client_url, PATIENCE)])
@@ -180,8 +179,7 @@ def test_values_larger_than_pages_and_requests(tmp_path):
         assert texts_below(keys) == {key: backup[key] for key in ("/1", "/3", "/4")}
 
 
-def test_where_etcd_has_users(tmp_path):
-    """One who may read and write what is put back will do."""
+def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
     with etcd_cluster(VERSION, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         etcdctl(VERSION, url, "role", "add", "shop")
@@ -203,8 +201,8 @@ def test_where_etcd_has_users(tmp_path):
         assert put_back(backup, keys, wanted, told).done.total() == 1
 
 
-def test_reads_keep_answers_small(keys, cluster):
-    """Also when a transaction finds that its keys have grown since they were read."""
+def test_responses_stay_near_the_page_size(keys, cluster):
+    """This also holds when a transaction finds that its values have grown since they were read."""
     backup = {f"/{n:03}": "old" for n in range(100)}
     large = "x" * 200_000
     for key in backup:
@@ -218,8 +216,8 @@ def test_reads_keep_answers_small(keys, cluster):
     assert max(sizes) < 1.5 * paging.PAGE_BYTES  # base64 adds a third
 
 
-def test_the_next_member_is_asked_for_one_key(keys, cluster):
-    """A member that dies may have died of the page."""
+def test_the_first_page_after_a_failover_has_a_single_key(keys, cluster):
+    """A large page may be what killed the previous member."""
     texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
     write(keys, texts)
     member = cluster.members[0].client_url
@@ -237,8 +235,10 @@ def test_narrowed_ranges_miss_no_key(keys, monkeypatch):
 
 @contextmanager
 def relayed(url, answers=math.inf):
-    """Another address of that member, and the size of each answer.  After that many `answers` it
-    closes connections without one."""
+    """Relay to the member at `url`.  Yield the relay's URL and a list of the response sizes.
+
+    After `answers` responses, the relay closes connections without responding.
+    """
     sizes = []
 
     class Relay(BaseHTTPRequestHandler):

@@ -24,7 +24,7 @@ LEASE = 7
 
 
 def save_with_locks(version: str, file: Path) -> None:
-    """Revision 5 has the data.  Revision 6 deletes a lock and takes it again."""
+    """Save a snapshot.  Revision 5 has the data, and revision 6 deletes and retakes a lock."""
     with running(version, file.with_suffix(".etcd")) as etcd:
         etcd.call("Lease/LeaseGrant", {1: 1000, 2: LEASE})
         for key, lease in (b"lock", 0), (b"lock", LEASE), (b"data", LEASE), (b"data", 0):
