@@ -30,9 +30,9 @@ CLUSTER = Options(
     backup_interval=1800.0,
     change_log_interval=10.0,
 )
-"""It has an active scheduler and a standby."""
+"""The default simulated cluster, which has an active scheduler and a standby."""
 HOURS = {"minutes": 130, "probe_interval": 60.0, "session_timeout": 600.0, "write_pause": 600.0}
-"""Few probes and writes make a long case cheap."""
+"""Options for a case that lasts hours.  Few probes and writes keep it cheap."""
 FOR_EVER = 86400
 
 
@@ -73,9 +73,10 @@ def simulated(verdict, phase, *, pages="", tickets="", minutes=6, **options):
 def _scrape_world(world: World, disturb, minutes: int, wanted: tuple[str, str]) -> Job:
     """Scrape once in each interval.  The `wanted` state may be brief, so it is scraped at once."""
     scrapes = {host.host.name: [] for host in world.schedulers}
-    start, interval = world.clock.now, 30 if minutes < 60 else 240
+    start = world.clock.now
+    interval = 30 if minutes < 60 else 240
 
-    def elsewhere() -> bool:
+    def not_in_wanted_state() -> bool:
         model = world.scheduler.model
         return model is None or (model.availability.state.value, model.phase) != wanted
 
@@ -87,7 +88,7 @@ def _scrape_world(world: World, disturb, minutes: int, wanted: tuple[str, str]) 
     scrape()
     disturb(world)
     for seconds in range(interval, 60 * minutes + 1, interval):
-        world.clock.run_while(elsewhere, start + seconds)
+        world.clock.run_while(not_in_wanted_state, start + seconds)
         scrape()
         world.run(max(0.0, start + seconds - world.clock.now))
     return Job(scrapes=scrapes, start=UNIX_START + start, interval=interval)

@@ -16,6 +16,7 @@ from tests.proxy.test_controller import STAYS, Stage
 
 
 def page(condition=Condition.SERVING, scheduler_failure="", **certificate) -> str:
+    """Return the /metrics page of a proxy whose three members are all in `condition`."""
     stage = Stage(evolve(STAYS, kind=FrontKind.TCP))
     stage.hear(TimerFired())
     stage.hear(ClusterFound(cluster=cluster(1, 2, 3), scheduler_failure=scheduler_failure))

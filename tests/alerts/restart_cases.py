@@ -35,6 +35,10 @@ class RestartCase:
 def scrape_timelines(
     *timelines: str, changing_instance: bool = False, length: int = TEN_MINUTES
 ) -> Job:
+    """Return a job with a scheduler for each timeline, as the module's docstring defines them.
+
+    With `changing_instance`, a scheduler gets a new instance label at each restart.
+    """
     scrapes = defaultdict(lambda: [None] * length)
     for host, timeline in enumerate(timelines):
         started = -86400

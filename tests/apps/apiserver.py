@@ -21,7 +21,9 @@ ERRORS = (OSError, http.client.HTTPException)
 
 class ApiServer:
     def __init__(self, folder, port, token, process):
-        self.folder, self.port, self.process = folder, port, process
+        self.folder = folder
+        self.port = port
+        self.process = process
         self.headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
 
     def connect(self):
@@ -30,7 +32,7 @@ class ApiServer:
         return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=LIMIT, context=context)
 
     def send(self, connection, method, path, body=None):
-        """The response.  Raises one of ERRORS unless the request succeeds."""
+        """Send a request, and return the response.  Raises one of ERRORS if it fails."""
         connection.request(method, path, body and json.dumps(body), self.headers)
         response = connection.getresponse()
         if response.status >= 300:
@@ -45,7 +47,7 @@ class ApiServer:
         return json.loads(self.request("GET", path))
 
     def create(self, name, value=""):
-        """Creates a ConfigMap, and returns its revision in etcd."""
+        """Create a ConfigMap, and return its revision in etcd."""
         body = {"metadata": {"name": name}, "data": {"value": value}}
         return revision(json.loads(self.request("POST", CONFIG_MAPS, body)))
 
@@ -60,10 +62,11 @@ def revision(item):
 
 @contextmanager
 def apiserver(folder, *flags):
-    """A server that is ready.  `flags` must include --etcd-servers and --advertise-address."""
+    """Yield a ready kube-apiserver.  `flags` must have --etcd-servers and --advertise-address."""
     programs = fetched("fetch_apps.py", "kubernetes", otherwise=sys.exit)
     folder.mkdir()
-    port, token = free_port(), secrets.token_hex()
+    port = free_port()
+    token = secrets.token_hex()
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     pem = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     (folder / "accounts.key").write_bytes(pem)

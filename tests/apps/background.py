@@ -26,7 +26,7 @@ def process(command, log):
 
 @contextmanager
 def repeating(step):
-    """Calls `step` up to five times a second.  Its exception is raised at the end of the block."""
+    """Call `step` up to five times a second.  Its exception is raised at the end of the block."""
     stopped = threading.Event()
 
     def repeat():
@@ -46,14 +46,19 @@ class Writes:
     """Numbered writes to an application.  `write(number)` raises one of `errors` if it fails."""
 
     def __init__(self, write, errors):
-        self._write, self._errors, self._numbers = write, errors, count()
+        self._write = write
+        self._errors = errors
+        self._numbers = count()
         self.acknowledged = {}
         """The result of each successful write, by its number."""
         self.paused = threading.Lock()
-        self._failed, self._longest_gap, self._last_success = 0, 0.0, time.monotonic()
+        self._failed = 0
+        self._longest_gap = 0.0
+        self._last_success = time.monotonic()
 
     def step(self):
-        number, waiting_since = next(self._numbers), time.monotonic()
+        number = next(self._numbers)
+        waiting_since = time.monotonic()
         with self.paused:
             self._last_success += time.monotonic() - waiting_since  # a pause is not a gap
             try:
@@ -69,7 +74,7 @@ class Writes:
         until(lambda: len(self.acknowledged) > before + 2, "more writes are acknowledged")
 
     def report(self):
-        """Describes the writes since the last report."""
+        """Describe the writes since the last report, and reset the counters."""
         text = f"{self._failed} failed writes, longest gap {self._longest_gap:.1f} s"
         self._failed, self._longest_gap = 0, 0.0
         return text

@@ -22,7 +22,7 @@ from tests.end_to_end.schedulers import on
 from tests.support import real_mesos
 
 HOSTS = 7
-"""Three for the members, one for a replacement, and three that vanish."""
+"""Three hosts are for the members, one is for a replacement, and three vanish."""
 
 # The backup target has nothing to do with etcd's users, so one run is enough.
 collect_ignore = ["test_real_hdfs.py"] if AUTH == "on" else []
@@ -99,7 +99,7 @@ def database(etcd):
 
 @pytest.fixture
 def report(kubernetes, database):
-    """Prints what the applications' clients saw during each test."""
+    """Print the disruption that the applications' clients saw during each test."""
     lists = kubernetes.informer.lists
     yield
     lists = kubernetes.informer.lists - lists

@@ -16,7 +16,9 @@ def until(condition, what):
 
 class Database:
     def __init__(self, nodes, etcd):
-        self.nodes, self.etcd, self._markers = nodes, etcd, count(5000)
+        self.nodes = nodes
+        self.etcd = etcd
+        self._markers = count(5000)
         self.wait_for_replica()
         self.sql("CREATE TABLE writes (number integer)")
         self.writes = Writes(self._insert, SqlError)
@@ -28,7 +30,10 @@ class Database:
         return [node for node in self.nodes if node.is_primary()]
 
     def wait_for_replica(self):
-        """Patroni ignores new settings while it starts PostgreSQL, so wait for its own report."""
+        """Wait until Patroni itself reports a running primary and a streaming replica.
+
+        Patroni ignores new settings while it starts PostgreSQL.
+        """
 
         def streaming():
             members = [json.loads(m["value"]) for m in self.etcd.read(f"{PREFIX}members/").values()]
@@ -38,7 +43,7 @@ class Database:
         until(streaming, "a primary and a replica run")
 
     def switch_over(self):
-        """Returns the former primary and the new primary."""
+        """Switch over to the replica, and return the former primary and the new primary."""
         [old] = self.primaries()
         [new] = (node for node in self.nodes if node is not old)
         old.patronictl("switchover", "--force", f"--candidate={new.name}")
@@ -46,7 +51,7 @@ class Database:
         return old, new
 
     def state(self):
-        """What a failover, a demotion or a restart of PostgreSQL would change."""
+        """Return the values that a failover, a demotion or a restart of PostgreSQL would change."""
         return {
             "primaries": [node.name for node in self.primaries()],
             "timeline": self.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"),
@@ -54,11 +59,11 @@ class Database:
         }
 
     def lock(self):
-        """The leader key, with its lease and revisions."""
+        """Return Patroni's leader key, with its lease and revisions."""
         return self.etcd.read(PREFIX).get("leader")
 
     def configure(self, **settings):
-        """Changes the settings in etcd, and waits until each node's watch has delivered them."""
+        """Change the settings in etcd, and wait until each node's watch has delivered them."""
         marker = str(next(self._markers))
         settings["postgresql"] = {"parameters": {"work_mem": marker}}
         self.etcd.write(f"{PREFIX}config", json.dumps(self._stored("config") | settings))
@@ -69,8 +74,10 @@ class Database:
         )
 
     def check(self):
-        """The first Patroni processes read from etcd and write to it.  The only primary holds the
-        lock, and both nodes have every committed row."""
+        """Assert that the original Patroni processes still read from etcd and write to it.
+
+        The only primary must hold the lock, and both nodes must have every committed row.
+        """
         self.writes.wait_for_more()
         self.wait_for_replica()
         position = int(self.sql("SELECT pg_current_wal_lsn() - '0/0'"))

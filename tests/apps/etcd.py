@@ -18,19 +18,22 @@ class Etcd(Cluster):
         self.machines = machines
 
     def read(self, prefix):
-        """The entries with this prefix, by the rest of their key.  No proxy is involved."""
+        """Return the entries with `prefix`, by the rest of their key.  No proxy is involved."""
         entries = json.loads(self.etcdctl("get", "--prefix", prefix, "-w=json")).get("kvs", [])
         for entry in entries:
             entry["value"] = b64decode(entry.get("value", ""))
         return {b64decode(entry["key"]).decode().removeprefix(prefix): entry for entry in entries}
 
     def write(self, key, value):
-        """Returns the revision."""
+        """Write the key, and return the write's revision."""
         return json.loads(self.etcdctl("put", key, value, "-w=json"))["header"]["revision"]
 
     def add_history(self):
-        """etcd's default token names the raft index of its login.  Without these writes, a new
-        cluster would soon reach that index, which would hide a client that waits for it."""
+        """Raise the raft index with 5,000 writes.
+
+        etcd's default token names the raft index of its login.  Without these writes, a new cluster
+        would soon reach that index, which would hide a client that waits for it.
+        """
         with self.client() as client, ThreadPoolExecutor(20) as pool:
             list(pool.map(lambda number: client.put("/history", str(number)), range(5000)))
 
@@ -41,14 +44,14 @@ class Etcd(Cluster):
 
     @contextmanager
     def paused(self):
-        """The scheduler repairs nothing during the block, so a fault lasts."""
+        """Pause the scheduler during the block, so that it does not repair a fault."""
         self.ctl("pause", "-wait")
         yield
         self.ctl("resume")
 
     @contextmanager
     def cut_off(self, member):
-        """The member cannot reach its peers.  Proxies, Mesos and the scheduler still reach it."""
+        """Cut the member off from its peers.  Proxies, Mesos and the scheduler still reach it."""
         host = self._host(member)
         network.cut(host.address, self._other_addresses(host))
         self._wait_until_down(member)
@@ -59,9 +62,10 @@ class Etcd(Cluster):
         waiting.until(gateway.list_members, f"{member} has caught up", 0.5, (GatewayError,))
 
     def vanish(self, member):
-        """Its machine stops without closing any connection."""
-        host, ours = self._host(member), self.machines.master.partition(":")[0]
-        network.cut(host.address, [ours, *self._other_addresses(host)])
+        """Stop the member's machine without closing any connection."""
+        host = self._host(member)
+        master_address = self.machines.master.partition(":")[0]
+        network.cut(host.address, [master_address, *self._other_addresses(host)])
         self.machines.switch_off([host])
         self._wait_until_down(member)
 

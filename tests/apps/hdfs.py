@@ -21,7 +21,7 @@ class Hdfs:
     def __init__(self, folder):
         self.folder = folder
         self.datanodes = {}
-        """The process of each, by its host."""
+        """The process of each DataNode, by host."""
 
     def command(self, host, main_class, *arguments):
         """Return the command that runs a program of HDFS with the settings of `host`."""
@@ -38,8 +38,8 @@ class Hdfs:
 
     def run(self, main_class, *arguments):
         command = self.command(DATANODES[0], main_class, *arguments)
-        done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
+        result = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
 
     def dfs(self, *arguments):
         """Run `hdfs dfs` as the superuser."""

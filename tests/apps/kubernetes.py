@@ -25,7 +25,10 @@ class Informer:
     missed event is never repaired."""
 
     def __init__(self, server):
-        self.server, self.objects, self.revision, self.lists = server, {}, None, 0
+        self.server = server
+        self.objects = {}
+        self.revision = None
+        self.lists = 0
 
     def step(self):
         with suppress(*ERRORS), closing(self.server.connect()) as connection:
@@ -53,22 +56,24 @@ class Informer:
 
 class Kubernetes:
     def __init__(self, server, etcd):
-        self.server, self.etcd, self.informer = server, etcd, Informer(server)
+        self.server = server
+        self.etcd = etcd
+        self.informer = Informer(server)
         self.writes = Writes(lambda number: server.create(f"write-{number}"), ERRORS)
 
     def stored(self):
-        """The revision of each ConfigMap in etcd."""
+        """Return the revision of each ConfigMap in etcd, by name."""
         return {name: entry["mod_revision"] for name, entry in self.etcd.read(PREFIX).items()}
 
     def allow_loss(self, report):
-        """A reseed or restore may lose the old cluster's writes after the revision it reports."""
+        """Stop expecting the old cluster's writes after the revision of a reseed or restore."""
         after, before = report["revision"], report["revision"] + report["bump"]
         with self.writes.paused:
             written = self.writes.acknowledged.items()
             self.writes.acknowledged = {n: at for n, at in written if not after < at < before}
 
     def check(self):
-        """The first process accepts writes, has lost none, and serves nothing stale."""
+        """Assert that the original server accepts writes, lost none, and serves nothing stale."""
         until(self.server.ready, "kube-apiserver is ready", 0.5, ERRORS)
         self.writes.wait_for_more()
         with self.writes.paused:
@@ -86,8 +91,11 @@ class Kubernetes:
         until(lambda: view() == self.stored(), f"{name} matches etcd", 0.5, ERRORS)
 
     def _lists_from_cache(self):
-        """No Secret ever changes, so only a progress response shows that their cache is current.
-        Without it, kube-apiserver waits 3 s and then reads from etcd."""
+        """Return whether kube-apiserver serves a consistent list of Secrets from its cache.
+
+        No Secret ever changes, so only a progress response shows that the cache is current.
+        Without it, kube-apiserver waits 3 s and then reads from etcd.
+        """
         before = CACHED_LISTS.findall(self.server.request("GET", "/metrics"))
         self.writes.wait_for_more()
         self.server.get("/api/v1/secrets")

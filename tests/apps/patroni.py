@@ -25,27 +25,30 @@ def programs(application):
 
 
 def sql(nodes, statement, role="any"):
-    """The output of `statement` on the first of `nodes` that has this role."""
+    """Run `statement` on the first of `nodes` that has `role`, and return its output."""
     hosts = ",".join(node.address for node in nodes)
     url = f"postgresql://postgres@{hosts}/postgres?target_session_attrs={role}"
-    done = execute(programs("postgresql") / "psql", "-XAt", "-c", statement, url)
-    if done.returncode:
-        raise SqlError(done.stderr)
-    return done.stdout.strip()
+    result = execute(programs("postgresql") / "psql", "-XAt", "-c", statement, url)
+    if result.returncode:
+        raise SqlError(result.stderr)
+    return result.stdout.strip()
 
 
 class Node:
     def __init__(self, folder, proxy):
-        self.name, self.folder, self.log = folder.name, folder, folder / "log"
+        self.name = folder.name
+        self.folder = folder
+        self.log = folder / "log"
         self.address, self.api = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        self.proxy, self.process = proxy, None
+        self.proxy = proxy
+        self.process = None
 
     def sql(self, statement):
         assert self.process.poll() is None, f"Patroni has exited: see {self.log}"
         return sql([self], statement)
 
     def will_log(self, pattern):
-        """A condition that is true once new lines of the log match `pattern`."""
+        """Return a condition that is true once new lines of the log match `pattern`."""
         start = len(self.log.read_text())
         return lambda: re.search(pattern, self.log.read_text()[start:], re.DOTALL)
 
@@ -61,7 +64,7 @@ class Node:
 
 @contextmanager
 def patroni(folder, proxy, login):
-    """A node that is starting.  Its PostgreSQL runs until the tests' namespaces are removed."""
+    """Start a node without waiting for it.  PostgreSQL runs until the namespaces are removed."""
     node = Node(folder, proxy)
     settings = {
         "scope": SCOPE,

@@ -20,7 +20,7 @@ AUTH = os.environ.get("AUTH", "off")
 
 
 def isolated():
-    """Whether this process is in the namespaces that `main` creates."""
+    """Return whether this process is in the namespaces that `main` creates."""
     return "\0".join(COMMAND) in Path("/proc/1/cmdline").read_text()
 
 

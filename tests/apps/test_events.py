@@ -15,7 +15,10 @@ pytestmark = pytest.mark.usefixtures("report")
 
 @pytest.fixture
 def check_undisturbed(kubernetes, database):
-    """For events in which etcd keeps its quorum.  Failsafe mode would hide an outage."""
+    """Return a check that both applications work and that PostgreSQL did not fail over.
+
+    It is for events in which etcd keeps its quorum.  Failsafe mode is off: it would hide an outage.
+    """
     database.configure(failsafe_mode=False)
     before = database.state(), database.lock()
 
@@ -27,7 +30,7 @@ def check_undisturbed(kubernetes, database):
     return check
 
 
-def test_all_members_are_replaced(etcd, check_undisturbed):
+def test_applications_survive_the_replacement_of_all_members(etcd, check_undisturbed):
     """The applications follow the cluster when none of its first addresses is left."""
     for member in etcd.members():
         etcd.ctl("replace", member)
@@ -35,7 +38,7 @@ def test_all_members_are_replaced(etcd, check_undisturbed):
     check_undisturbed()
 
 
-def test_rollout(etcd, check_undisturbed):
+def test_applications_survive_a_rollout(etcd, check_undisturbed):
     """The applications work after the scheduler and every member have restarted."""
     etcd.start("-etcd-option=snapshot-count=4321")
     etcd.ctl("rollout", "start", "-wait")
@@ -45,7 +48,7 @@ def test_rollout(etcd, check_undisturbed):
     check_undisturbed()
 
 
-def test_a_follower_is_cut_off(etcd, check_undisturbed):
+def test_applications_work_while_a_follower_is_cut_off(etcd, check_undisturbed):
     """The applications work while the fault lasts.  Each member has a turn, so every connection
     is affected, whichever member a proxy chose for it."""
     members = list(etcd.members())
@@ -58,7 +61,7 @@ def test_a_follower_is_cut_off(etcd, check_undisturbed):
     etcd.healthy()
 
 
-def test_the_leaders_machine_vanishes(etcd, check_undisturbed):
+def test_applications_work_when_the_leaders_machine_vanishes(etcd, check_undisturbed):
     """The applications work before the member is replaced.  Each member has a turn as leader."""
     for member in etcd.members():
         etcd.make_leader(member)
@@ -91,7 +94,7 @@ def test_one_deleted_object_is_restored(etcd, kubernetes, check_undisturbed):
 
 
 def reseed(etcd, kubernetes, outage_is_noticed):
-    """Destroys the leader and a follower.  The outage lasts until Patroni has reacted to it."""
+    """Destroy the leader and a follower, and allow the reseed once Patroni has noticed."""
     before = etcd.healthy()
     lost = [before["leader"], min(etcd.members().keys() - {before["leader"]})]
     with etcd.paused():
@@ -103,7 +106,7 @@ def reseed(etcd, kubernetes, outage_is_noticed):
     kubernetes.allow_loss(report)
 
 
-def test_reseed(etcd, kubernetes, database):
+def test_applications_recover_after_a_reseed(etcd, kubernetes, database):
     """PostgreSQL is read-only while etcd has no quorum.  Then both applications recover."""
     database.configure(failsafe_mode=False)
     reseed(etcd, kubernetes, lambda: not database.primaries())
@@ -111,7 +114,7 @@ def test_reseed(etcd, kubernetes, database):
     database.check()
 
 
-def test_reseed_in_failsafe_mode(etcd, kubernetes, database):
+def test_failsafe_mode_keeps_the_primary_during_a_reseed(etcd, kubernetes, database):
     """With `failsafe_mode`, PostgreSQL keeps its primary even while etcd has no quorum."""
     database.configure(failsafe_mode=True)
     database.check()
@@ -122,7 +125,7 @@ def test_reseed_in_failsafe_mode(etcd, kubernetes, database):
     assert database.state() == before
 
 
-def test_restore_over_the_running_cluster(etcd, kubernetes, database):
+def test_restore_over_a_running_cluster_keeps_the_current_primary(etcd, kubernetes, database):
     """Kubernetes forgets the newer objects.  The backup predates a switchover, but without its
     lock the former primary stays a replica, even if it is the first to find the lock free."""
     database.configure(failsafe_mode=True)

@@ -59,7 +59,7 @@ def test_a_file_is_read_from_another_replica(caplog):
     assert f"DataNode {STOPPED}:9864" in caplog.records[0].reason
 
 
-def test_safe_mode_is_temporary(hdfs, path):
+def test_safe_mode_is_reported_as_a_temporary_failure(hdfs, path):
     with hdfs.safe_mode(), pytest.raises(TargetBusy, match="safe mode"):
         target(path).prepare_upload("x.db", size=1, seconds=60.0)
     target(path).write("x.db", b"data")

@@ -5,7 +5,10 @@ from tests.end_to_end.commands import ctl
 
 
 def kubernetes_flags(etcd, proxy):
-    """kube-apiserver has no password login, so its certificate passes through the proxy."""
+    """Return kube-apiserver's etcd flags, and create its user if authentication is on.
+
+    kube-apiserver has no password login, so its certificate passes through the proxy.
+    """
     if not etcd.user:
         return [f"--etcd-servers={proxy.url}"]
     folder = etcd.tls.folder
@@ -21,7 +24,7 @@ def kubernetes_flags(etcd, proxy):
 
 
 def patroni_login(etcd):
-    """The settings for a user that can access only Patroni's keys."""
+    """Create a user that can access only Patroni's keys, and return its login settings."""
     if not etcd.user:
         return {}
     etcd.etcdctl("user", "add", "patroni:secret")

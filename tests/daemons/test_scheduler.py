@@ -30,7 +30,7 @@ RECORD = Record(cluster_name="default", framework_name="etcd-default", target_si
 
 @pytest.fixture
 def config():
-    """Nothing listens at its master's address."""
+    """Return a config with a master address on which nothing listens."""
     return SchedulerConfig(
         master=f"127.0.0.1:{free_port()}",
         etcd_bin=str(binary(VERSIONS[-1])),
@@ -71,13 +71,13 @@ def test_the_config_rejects_what_the_flag_parser_would(setting, message):
         SchedulerConfig(master="m:1", **setting)
 
 
-def test_the_first_example_of_the_page_creates_a_scheduler():
+def test_the_first_example_in_embedding_md_creates_a_scheduler():
     names = {}
     exec(blocks("library/embedding.md")[0].partition("with ")[0], names)  # noqa: S102
     assert names["Scheduler"](names["config"]).admin_url == ""
 
 
-def test_it_runs_in_any_thread_until_it_is_stopped_and_only_once(config):
+def test_a_scheduler_runs_in_any_thread_until_stopped_and_only_once(config):
     scheduler = Scheduler(config)
     with leaves_no_trace(), ThreadPoolExecutor() as pool:
         running = pool.submit(scheduler.run)
@@ -136,7 +136,7 @@ def test_the_record_of_another_cluster_is_bad_usage(config):
         Scheduler(config, store=store).run()
 
 
-def test_an_adapter_replaces_mesos_and_the_block_raises_the_failure(config):
+def test_a_failure_from_a_custom_mesos_adapter_is_raised_on_exit(config):
     closed = []
 
     class RefusingMesos:

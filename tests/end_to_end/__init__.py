@@ -1,1 +1,1 @@
-"""The built executables, as their users start them: real processes, real etcd."""
+"""End-to-end tests that run the built executables with real etcd, as users do."""

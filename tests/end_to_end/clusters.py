@@ -45,9 +45,13 @@ class Cluster:
         version: str = VERSION,
         tls: Certificates | None = None,
     ) -> None:
-        """Starts nothing yet.  Every scheduler gets `flags`."""
-        self.stand, self.folder = stand, stand.folder
-        self.name, self.size, self.version, self.tls = name, size, version, tls
+        """Prepare the cluster without starting it.  Every scheduler gets `flags`."""
+        self.stand = stand
+        self.folder = stand.folder
+        self.name = name
+        self.size = size
+        self.version = version
+        self.tls = tls
         self.flags = (
             f"-cluster-name={name}",
             f"-cluster-size={size}",
@@ -67,13 +71,13 @@ class Cluster:
     # The scheduler
 
     def restart_scheduler(self, *flags: str, **options: Any) -> None:
-        """Kill the current one, if any, and start another.  `options` are for `Stand.scheduler`."""
+        """Kill the scheduler, if any, and start a new one.  `options` go to `Stand.scheduler`."""
         if self.scheduler is not None:
             self.scheduler.kill()
         self.scheduler = self.stand.scheduler(*self.flags, *flags, **options)
 
     def start(self, *flags: str, **options: Any) -> Self:
-        """The same, and wait until the cluster is healthy."""
+        """Start or restart the scheduler, and wait until the cluster is healthy."""
         self.restart_scheduler(*flags, **options)
         self.healthy()
         return self
@@ -91,12 +95,12 @@ class Cluster:
         return {member["name"]: member for member in self.stats()["members"]}
 
     def about(self, reason: str) -> list[str]:
-        """The members that the status names for this reason."""
-        found = [entry["about"] for entry in self.stats()["reasons"] if entry["reason"] == reason]
-        return [name for about in found for name in about.get("members", [about.get("member")])]
+        """Return the names of the members that /stats lists under the code `reason`."""
+        details = [entry["about"] for entry in self.stats()["reasons"] if entry["reason"] == reason]
+        return [name for about in details for name in about.get("members", [about.get("member")])]
 
     def healthy(self, without: Collection[str] = ()) -> dict[str, Any]:
-        """Its /stats, once it is healthy and these members are gone."""
+        """Wait until the cluster is healthy and has no member in `without`.  Return /stats."""
         stats = healthy(self.scheduler, without)
         self.urls = {member["name"]: member["clientURL"] for member in stats["members"]}
         self.first_generation = self.first_generation or stats["generation"]
@@ -109,8 +113,10 @@ class Cluster:
         return self.stats()["backups"]
 
     def back_up(self) -> str:
-        """Take a backup, and return its name.  It waits for the automatic first one, which may lack
-        the latest writes."""
+        """Take a backup, and return its name.
+
+        Waits for the automatic first backup beforehand, because that may lack the latest writes.
+        """
         count = until(lambda: self.backups()["count"], "the first backup", LASTING)
         self.ctl("backup", "now")
         until(lambda: self.backups()["count"] > count, "another backup", LASTING)
@@ -123,14 +129,14 @@ class Cluster:
         return self.tls.identity(self.name) if self.tls else None
 
     def endpoints(self, *members: str) -> list[str]:
-        """The client URLs of these members, or else of all that serve now."""
+        """Return the client URLs of `members`, or by default of all serving members."""
         return [self.urls[name] for name in members] or until(
             lambda: [m["clientURL"] for m in self.members().values() if m["serving"]],
             "a member serves",
         )
 
     def etcdctl(self, *words: str, through: Collection[str] = (), user: str | None = None) -> str:
-        """What etcdctl prints; it must succeed."""
+        """Run etcdctl, which must succeed, and return its output.  `through` selects members."""
         endpoints = ",".join(self.endpoints(*through))
         user = self.user if user is None else user
         return real_etcd.etcdctl(self.version, endpoints, *self._tls_flags, *words, user=user)
@@ -147,11 +153,11 @@ class Cluster:
         return self.tls.etcdctl_flags if self.tls else ()
 
     def client(self, *members: str) -> Any:
-        """A python-etcd3 client, for a `with`."""
+        """Return a python-etcd3 client, to be used in a `with` statement."""
         return connected(self.endpoints(*members), self.user, self.identity)
 
     def writing(self, *members: str, **options: Any) -> Writer:
-        """A writer that uses these members in turn, or all of them."""
+        """Return a `Writer` that rotates through `members`, or by default through all members."""
         options = {"user": self.user, "writes_per_connection": 1, **options}
         writer = Writer(self.endpoints(*members or self.urls), identity=self.identity, **options)
         self.writers.append(writer)
@@ -160,28 +166,29 @@ class Cluster:
     # Processes and faults
 
     def etcd(self, member: str) -> int:
-        """The ID of its process."""
+        """Return the PID of the member's etcd."""
         return etcd_process(self.folder, member)
 
     def restarted(self, member: str, pid: int) -> bool:
-        """Whether its etcd runs as another process than `pid`."""
+        """Return whether the member's etcd is running with a PID other than `pid`."""
         try:
             return self.etcd(member) != pid
         except AssertionError:
             return False
 
     def etcds(self, without: Collection[str] = ()) -> dict[str, int]:
+        """Return the etcd PID of each member that is not in `without`, by name."""
         return {name: self.etcd(name) for name in self.members() if name not in without}
 
     def executor(self, member: str) -> int:
-        """The ID of its process."""
+        """Return the PID of the member's executor."""
         return executor_process(self.folder, member)
 
     def sandbox(self, member: str) -> Path:
         return Path(f"/proc/{self.executor(member)}/cwd").readlink()
 
     def destroy(self, *members: str) -> None:
-        """These members and their data, all at once."""
+        """Kill `members` at the same time, and remove their data."""
         destroy(self.folder, *members)
 
     def lose(self) -> None:
@@ -190,12 +197,12 @@ class Cluster:
         self.wait_for_phase("lost")
 
     def kill_executors(self, *members: str) -> None:
-        """All at once.  Their etcds exit too, and the data stays."""
+        """Kill the members' executors at the same time.  etcd exits too, but its data is kept."""
         for pid in [self.executor(name) for name in members]:
             os.kill(pid, signal.SIGKILL)
 
     def kill_etcds(self, *members: str) -> None:
-        """Their executors keep running."""
+        """Kill the members' etcd processes, and leave their executors running."""
         for pid in [self.etcd(name) for name in members]:
             os.kill(pid, signal.SIGKILL)
 
@@ -204,8 +211,10 @@ class Cluster:
 def cluster(
     folder: Path, *flags: str, size: int = 3, mesos: tuple[str, ...] = (), **options: Any
 ) -> Iterator[Cluster]:
-    """A healthy cluster on its own Mesos.  `flags` are for schedulers, `mesos` is for
-    etcd-mesos-local, and `options` are for `Cluster`."""
+    """Start a cluster on its own Mesos, and yield it once it is healthy.
+
+    `flags` go to the schedulers, `mesos` to etcd-mesos-local, and `options` to `Cluster`.
+    """
     with stand(folder, f"-agents={min(size + 2, 5)}", *mesos) as started:
         yield Cluster(started, *flags, size=size, **options).start()
 
@@ -214,14 +223,16 @@ def cluster(
 def local_cluster(
     folder: Path, *flags: str, size: int = 3, version: str = VERSION, mesos: str = PRESENT_MESOS
 ) -> Iterator[Cluster]:
-    """A healthy cluster as `make run` starts it.  etcd-mesos-local gets `flags` and runs the
-    scheduler, so a test cannot restart that."""
+    """Start a cluster as `make run` does, and yield it once it is healthy.
+
+    etcd-mesos-local gets `flags` and runs the scheduler, so a test cannot restart the scheduler.
+    """
     flags = (f"-cluster-size={size}", f"-etcd-bin={binary(version)}", *flags)
     with local(folder, *flags, mesos=mesos) as daemon:
         tls = Certificates(folder / "run" / "tls") if "-tls" in flags else None
         started = Stand(folder, *mesos_of(daemon))
-        here = Cluster(started, name="default", size=size, version=version, tls=tls)
+        etcd_cluster = Cluster(started, name="default", size=size, version=version, tls=tls)
         admin = daemon.wait_for("dashboard: http://").partition("/")[0]
-        here.scheduler = Scheduler(daemon, admin, f"{folder}/run/admin-token")
-        here.healthy()
-        yield here
+        etcd_cluster.scheduler = Scheduler(daemon, admin, f"{folder}/run/admin-token")
+        etcd_cluster.healthy()
+        yield etcd_cluster

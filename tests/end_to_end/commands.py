@@ -34,28 +34,28 @@ def execute(*command: str | Path, seconds: float = LIMIT) -> subprocess.Complete
 def attempt(
     *command: str | Path, seconds: float = LIMIT
 ) -> subprocess.CompletedProcess[str] | None:
-    """The command, which must succeed; None if the scheduler refuses it for now."""
-    done = execute(*command, seconds=seconds)
-    said = f"{shlex.join(map(str, command))}: {done.stdout}{done.stderr}"
-    if done.returncode == 1 and any(refusal in done.stderr for refusal in REFUSED_FOR_NOW):
-        print(said)
+    """Run the command once, and assert success.  Return None if it is temporarily rejected."""
+    result = execute(*command, seconds=seconds)
+    transcript = f"{shlex.join(map(str, command))}: {result.stdout}{result.stderr}"
+    if result.returncode == 1 and any(refusal in result.stderr for refusal in REFUSED_FOR_NOW):
+        print(transcript)
         return None
-    if "etcd-mesos-ctl: not healthy within" in done.stderr:
-        raise TimedOut(said)
-    assert done.returncode == 0, said
-    return done
+    if "etcd-mesos-ctl: not healthy within" in result.stderr:
+        raise TimedOut(transcript)
+    assert result.returncode == 0, transcript
+    return result
 
 
 def run(*command: str | Path, seconds: float = LIMIT) -> str:
-    """What the command prints.  It must succeed, and is repeated while it is refused for now."""
-    done = until(lambda: attempt(*command, seconds=seconds), "the command is accepted", pause=1.0)
-    return str(done.stdout)
+    """Run the command, which must succeed, and return its output.  Retry temporary rejections."""
+    result = until(lambda: attempt(*command, seconds=seconds), "the command is accepted", pause=1.0)
+    return str(result.stdout)
 
 
 def ctl(*words: str, status: int = 0, seconds: float = 2 * LIMIT) -> str:
-    """Run etcd-mesos-ctl, which must exit with `status`.  Returns its output, or else its error."""
+    """Run etcd-mesos-ctl, which must exit with `status`.  Return stdout for 0, otherwise stderr."""
     if status == 0:
         return run(CTL, *words, seconds=seconds)
-    done = execute(CTL, *words, seconds=seconds)
-    assert done.returncode == status, done.stdout + done.stderr
-    return done.stderr
+    result = execute(CTL, *words, seconds=seconds)
+    assert result.returncode == status, result.stdout + result.stderr
+    return result.stderr

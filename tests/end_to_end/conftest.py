@@ -1,4 +1,4 @@
-"""Every test here starts real processes.  A failure shows what the daemons said."""
+"""Fixtures and hooks for tests with real processes.  A failure shows the daemons' output."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from tests.support.fetching import fetched
 
 @pytest.fixture(scope="module")
 def roots() -> Path:
-    """Root file systems for containers.  They are fetched once, and kept."""
-    own = subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True)
-    if own.returncode != 0:
-        pytest.skip(f"no mounts of our own: {own.stderr.strip()}")
+    """Return the folder of root file systems for containers, which is fetched once and cached."""
+    probe = subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True)
+    if probe.returncode != 0:
+        pytest.skip(f"no mounts of our own: {probe.stderr.strip()}")
     return fetched("fetch_for_tests.py", "roots", otherwise=pytest.skip)
 
 
 @pytest.fixture
 def seen(tmp_path):
-    """Where processes with mounts of their own work can be seen from here."""
+    """Skip the test unless /proc shows the working folder of a process in a new mount namespace."""
     command = ("unshare", "--mount", "sh", "-c", "echo there && read -r _")
     pipe = subprocess.PIPE
-    with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe) as other:
-        assert other.stdout.readline() == b"there\n"
-        where = os.readlink(f"/proc/{other.pid}/cwd")
-        other.stdin.close()
-    if where != str(tmp_path):
+    with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe) as process:
+        assert process.stdout.readline() == b"there\n"
+        working_folder = os.readlink(f"/proc/{process.pid}/cwd")
+        process.stdin.close()
+    if working_folder != str(tmp_path):
         pytest.skip("in a chroot nobody sees where tasks work that have another /")
 
 
@@ -44,7 +44,10 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def pytest_runtest_makereport(
     item: pytest.Function, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Stands of a test's own tell it when they are left; those of a module are still running."""
+    """Add diagnostics to a failed test's report if it uses a `Cluster` fixture.
+
+    A cluster that the test itself starts prints them when its `with` block exits instead.
+    """
     report = yield
     if report.failed and report.when == "call":
         for fixture in item.funcargs.values():

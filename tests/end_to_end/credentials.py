@@ -15,7 +15,7 @@ ROOT = "root:secret"
 
 
 def _secret_file(path: Path, text: str) -> Path:
-    """An existing file is left alone, because a scheduler may be reading it."""
+    """Create a private file with `text`.  Keep an existing file: a scheduler may be reading it."""
     if not path.exists():
         path.touch(0o600)
         path.write_text(f"{text}\n")
@@ -27,7 +27,7 @@ def token_flag(folder: Path) -> str:
 
 
 def user_flag(folder: Path, user: str = ROOT) -> str:
-    """`user` is name:password."""
+    """Return the flag that gives a program the etcd login `user`, which is name:password."""
     return f"-etcd-credentials-file={_secret_file(folder / 'etcd-user', user)}"
 
 
@@ -70,7 +70,7 @@ class Certificates:
 
     @property
     def client_flags(self) -> tuple[str, ...]:
-        """For the proxy and etcd-mesos-ctl."""
+        """The TLS client flags for the proxy and etcd-mesos-ctl."""
         return self._flags("-ca-cert-file", "-cert-file", "-key-file")
 
     @property
@@ -78,12 +78,13 @@ class Certificates:
         return self._flags("--cacert", "--cert", "--key")
 
     def _flags(self, *flags: str) -> tuple[str, ...]:
+        """Pair three flag names with the files of the CA, the certificate and the key."""
         return tuple(map("=".join, zip(flags, self.files.values(), strict=True)))
 
     def identity(
         self, cluster_name: str = "mycluster", trusting: Path | None = None
     ) -> IdentityProvider:
-        """For a Python client; `trusting` is a file of CAs to use instead of this one."""
+        """Return the TLS identity for a Python client.  `trusting` replaces the CA file."""
         ca, certificate, key = self.files.values()
         return identity_from_files(
             str(trusting or ca), certificate, key, members_name(f"etcd-{cluster_name}")

@@ -1,7 +1,7 @@
-"""What is to be seen of a test that fails: what the daemons said last, and what they answer.
+"""Collects diagnostics for a failed test: the daemons' last output, their status and the logs.
 
-Printed, so that pytest shows it with the failure and with nothing else; the folders are gone by the
-time anybody reads of it.  Nothing here raises: it must not hide the failure.
+They are printed, so that pytest shows them only on failure; the test's folders are deleted before
+the report is read.  Nothing here may raise, because that would hide the failure.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from typing import Any, Protocol
 from urllib.request import ProxyHandler, build_opener
 
 LINES = 60
-"""Of each daemon's output."""
+"""The number of lines to show from the end of each daemon's output."""
 LOGS = {"executor.log": 25, "etcd.log": 8, "stderr": 5}
-"""Lines of each file in a sandbox."""
+"""The number of lines to show from the end of each log file in a sandbox."""
 EVENTS = 40
 STACKS_WITHIN = 2.0
-"""Seconds; one that was stopped says nothing."""
+"""How long to wait for a stack dump.  A process that got SIGSTOP never writes one."""
 
 
 class Talking(Protocol):
-    """A process with its output, line by line."""
+    """A process whose output is captured line by line."""
 
     program: str
     process: subprocess.Popen[str]
@@ -35,56 +35,57 @@ class Talking(Protocol):
 
 
 def tell(daemons: Iterable[Talking], folder: Path | None = None) -> None:
-    """Print what is known of them now, and of the sandboxes and the record below `folder`."""
+    """Print the state of `daemons`, and the sandbox logs and the record below `folder`."""
     print(*known(daemons, folder), sep="\n")
 
 
 def known(daemons: Iterable[Talking], folder: Path | None = None) -> Iterator[str]:
-    """The same, line by line."""
+    """Yield the state of `daemons`, and the sandbox logs and the record below `folder`."""
     for daemon in daemons:
         status = daemon.process.poll()
-        lines = daemon.drain() if status is not None else _with_stacks(daemon)
-        how = "runs" if status is None else f"ended with {status}"
-        yield _title(f"{daemon.program} ({daemon.process.pid}, {how}) said")
+        lines = daemon.drain() if status is not None else _output_with_stacks(daemon)
+        state = "runs" if status is None else f"ended with {status}"
+        yield _title(f"{daemon.program} ({daemon.process.pid}, {state}) said")
         yield from lines[-LINES:]
-        if status is None and (admin := _admin(lines)):
+        if status is None and (admin := _admin_address(lines)):
             yield _title(f"{admin} answers")
-            yield from _answers(admin)
+            yield from _status_lines(admin)
     for path in _files(folder) if folder else ():
         yield _title(str(path))
-        yield from _end_of(path, LOGS.get(path.name, 40))
+        yield from _tail(path, LOGS.get(path.name, 40))
 
 
-def _with_stacks(daemon: Talking) -> list[str]:
-    """What it said, and where its threads are, if it is a scheduler."""
-    said = daemon.drain()
+def _output_with_stacks(daemon: Talking) -> list[str]:
+    """Return the daemon's output.  Make a scheduler dump its threads' stacks first."""
+    lines = daemon.drain()
     if not daemon.program.endswith("etcd-mesos-scheduler"):
-        return said
-    before, deadline = len(said), time.monotonic() + STACKS_WITHIN
+        return lines
+    before = len(lines)
+    deadline = time.monotonic() + STACKS_WITHIN
     daemon.process.send_signal(signal.SIGUSR1)
-    while time.monotonic() < deadline and not any("(most recent" in s for s in said[before:]):
+    while time.monotonic() < deadline and not any("(most recent" in s for s in lines[before:]):
         time.sleep(0.05)
-        said = daemon.drain()
-    return said
+        lines = daemon.drain()
+    return lines
 
 
-def _admin(lines: Iterable[str]) -> str:
-    """Where its scheduler can be asked, by its own word; "" if that is none."""
-    found = (re.search(r"(?:dashboard: http://|\badmin=)([^/\s]+)", line) for line in lines)
-    return next((one[1] for one in found if one), "")
+def _admin_address(lines: Iterable[str]) -> str:
+    """Return the admin address that a daemon's output announces, or "" if there is none."""
+    matches = (re.search(r"(?:dashboard: http://|\badmin=)([^/\s]+)", line) for line in lines)
+    return next((match[1] for match in matches if match), "")
 
 
-_direct = build_opener(ProxyHandler({}))
+_direct_opener = build_opener(ProxyHandler({}))
 
 
 def _get(url: str) -> Any:
-    with _direct.open(url, timeout=5) as answer:
-        return json.load(answer)
+    with _direct_opener.open(url, timeout=5) as response:
+        return json.load(response)
 
 
-def _answers(admin: str) -> Iterator[str]:
+def _status_lines(admin: str) -> Iterator[str]:
     try:
-        yield from _of_stats(_get(f"http://{admin}/stats"))
+        yield from _format_stats(_get(f"http://{admin}/stats"))
         events = _get(f"http://{admin}/events")
     except Exception as error:
         yield f"nothing more: {error!r}"
@@ -93,28 +94,28 @@ def _answers(admin: str) -> Iterator[str]:
         yield f"{event['time']} {event['kind']}: {event['text']}"
 
 
-def _of_stats(said: Mapping[str, Any]) -> Iterator[str]:
+def _format_stats(stats: Mapping[str, Any]) -> Iterator[str]:
     for key in ("role", "phase", "why", "generation", "epoch", "leader", "cluster_reseeds"):
-        yield f"{key}: {said.get(key)}"
-    for finding in said.get("findings") or ():
+        yield f"{key}: {stats.get(key)}"
+    for finding in stats.get("findings") or ():
         yield f"finding: {finding}"
-    for member in said.get("members") or ():
-        shown = ("name", "role", "step", "serving", "hostname", "clientURL", "task")
-        yield " ".join(f"{key}={member.get(key)}" for key in shown)
+    for member in stats.get("members") or ():
+        fields = ("name", "role", "step", "serving", "hostname", "clientURL", "task")
+        yield " ".join(f"{key}={member.get(key)}" for key in fields)
 
 
 def _files(folder: Path) -> list[Path]:
-    """Logs of executors and etcds, each sandbox once, and the record."""
-    found = [
+    """Return the paths of the sandbox logs and the record, skipping the `latest` symlinks."""
+    logs = [
         path
         for name in LOGS
         for path in folder.glob(f"run/**/executors/*/runs/*/{name}")
         if path.parent.name != "latest"
     ]
-    return [*sorted(found), *folder.glob("record/**/record.json")]
+    return [*sorted(logs), *folder.glob("record/**/record.json")]
 
 
-def _end_of(path: Path, lines: int) -> list[str]:
+def _tail(path: Path, lines: int) -> list[str]:
     try:
         return path.read_text(errors="replace").splitlines()[-lines:]
     except OSError as error:

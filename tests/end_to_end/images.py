@@ -25,7 +25,8 @@ CGROUPS = Path("/sys/fs/cgroup")
 def save_image(root: Path, registry: Path) -> None:
     """Save `root` as `docker save` would.  The image has a WorkingDir, an Entrypoint, and a
     variable that etcd would refuse."""
-    layer, content = "1" * 64, io.BytesIO()
+    layer = "1" * 64
+    content = io.BytesIO()
     with tarfile.open(fileobj=content, mode="w") as archive:
         archive.add(root, ".")
     config = {"WorkingDir": "/etc", "Entrypoint": ["false"], "Env": ["ETCD_NAME=other"]}
@@ -44,7 +45,7 @@ def save_image(root: Path, registry: Path) -> None:
 
 @contextmanager
 def freezer_group():
-    """The name of a new freezer cgroup, which Mesos' Linux launcher needs."""
+    """Create a freezer cgroup, which Mesos' Linux launcher needs, and yield its name."""
     group = CGROUPS / "freezer" / f"etcd-mesos-test-{os.getpid()}"
     try:
         group.mkdir()
@@ -59,7 +60,7 @@ def freezer_group():
 
 @contextmanager
 def shared_mount(folder: Path):
-    """Make `folder` a mount, so that all that agents mount below it can be removed at once."""
+    """Make `folder` a mount point, so that one unmount removes all the agents' mounts below it."""
     folder.mkdir()
     subprocess.run(["mount", "--bind", "--make-private", folder, folder], check=True)
     try:
@@ -71,7 +72,7 @@ def shared_mount(folder: Path):
 
 @contextmanager
 def mesos_with_image(folder: Path, root: Path):
-    """Three agents, which can fetch `root` as IMAGE."""
+    """Start a Mesos with three agents that can fetch `root` as the Docker image IMAGE."""
     with freezer_group() as group, shared_mount(folder):
         save_image(root, folder / "registry")
         flags = {
@@ -81,11 +82,13 @@ def mesos_with_image(folder: Path, root: Path):
             "image_provisioner_backend": "copy",
             "docker_registry": f"{folder}/registry",
         }
-        own = {
+        flags_by_agent = {
             n: {"cgroups_root": f"{group}/{n}", "docker_store_dir": f"{folder}/store{n}"}
             for n in range(3)
         }
-        with real_mesos.mesos(folder, master=REMEMBERS, agent=flags, of_agent=own) as mesos:
+        with real_mesos.mesos(
+            folder, master=REMEMBERS, agent=flags, of_agent=flags_by_agent
+        ) as mesos:
             library = real_mesos.LIBRARY
             (folder / "programs" / "mesos-containerizer").write_text(
                 f"#!/bin/sh\nLD_LIBRARY_PATH={library} exec {sys.executable} -IS "

@@ -8,21 +8,21 @@ import json
 from typing import Any
 
 PATIENCE = 20.0
-"""Seconds that an answer may take on a busy machine."""
+"""The time that a response may take on a busy machine."""
 
 
 def call(
     client_url: str, path: str, body: dict[str, Any], seconds: float = PATIENCE
 ) -> dict[str, Any]:
-    """The answer of etcd's JSON gateway.  Raises OSError when there is none, or a refusal."""
+    """POST to etcd's JSON gateway, and return the response.  Raises OSError on any failure."""
     connection = http.client.HTTPConnection(client_url.removeprefix("http://"), timeout=seconds)
     try:
         connection.request("POST", path, json.dumps(body))
-        answer = connection.getresponse()
-        said: dict[str, Any] = json.loads(answer.read())
-        if answer.status != 200:
-            raise ConnectionError(f"{client_url}{path}: {said}")
-        return said
+        response = connection.getresponse()
+        result: dict[str, Any] = json.loads(response.read())
+        if response.status != 200:
+            raise ConnectionError(f"{client_url}{path}: {result}")
+        return result
     except (http.client.HTTPException, ValueError) as error:
         raise ConnectionError(f"{client_url}{path}: {error!r}") from error
     finally:
@@ -30,21 +30,21 @@ def call(
 
 
 def coded(text: str) -> str:
-    """`text` as etcd's gateway has keys and values."""
+    """Encode `text` as etcd's JSON gateway expects keys and values."""
     return base64.b64encode(text.encode()).decode()
 
 
 def put(client_url: str, key: str, value: str, seconds: float = PATIENCE) -> int:
-    """Write once; the revision at which it was acknowledged.  Raises OSError."""
-    said = call(client_url, "/v3/kv/put", {"key": coded(key), "value": coded(value)}, seconds)
-    return int(said["header"]["revision"])
+    """Write the key without retrying, and return the write's revision.  Raises OSError."""
+    response = call(client_url, "/v3/kv/put", {"key": coded(key), "value": coded(value)}, seconds)
+    return int(response["header"]["revision"])
 
 
 def keys(client_url: str, prefix: str) -> dict[str, str]:
-    """All keys that begin so, with their values, as a quorum has them.  Raises OSError."""
+    """Return the keys with `prefix` and their values, by a linearizable read.  Raises OSError."""
     end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
-    said = call(client_url, "/v3/kv/range", {"key": coded(prefix), "range_end": coded(end)})
+    response = call(client_url, "/v3/kv/range", {"key": coded(prefix), "range_end": coded(end)})
     return {
-        base64.b64decode(one["key"]).decode(): base64.b64decode(one.get("value", "")).decode()
-        for one in said.get("kvs", ())
+        base64.b64decode(entry["key"]).decode(): base64.b64decode(entry.get("value", "")).decode()
+        for entry in response.get("kvs", ())
     }

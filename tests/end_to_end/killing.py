@@ -1,4 +1,4 @@
-"""Schedulers that are killed on the way: whatever an operator ordered goes on with the next one."""
+"""Kills schedulers during an operation, to test that the next scheduler resumes it."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from tests.end_to_end.stand import until
 
 
 def killed_at_each_step(here: Cluster, done: Callable[[Any], Any], least: int = 5) -> None:
-    """Kills the scheduler, and those after it, whenever the record says that a member has come
-    further, until it is `done`.  The last one keeps running.
+    """Kill and restart the scheduler whenever a member makes progress, until `done(record)`.
 
-    `least`: so many must have been killed.  Steps that take milliseconds may be over before seen.
+    The last scheduler keeps running.  `least` is the minimum number of kills: the exact number
+    varies, because polling can miss a step that takes only milliseconds.
     """
     steps: list[str] = []
 
-    def further() -> str:
+    def new_step() -> str:
         record = here.stand.record()
-        now = "done" if done(record) else str([_standing(one) for one in record["members"]])
-        return now if now not in steps else ""
+        state = "done" if done(record) else str([_progress(member) for member in record["members"]])
+        return state if state not in steps else ""
 
-    while (step := until(further, "it goes on", pause=0.0)) != "done":
+    while (step := until(new_step, "it goes on", pause=0.0)) != "done":
         steps.append(step)
         here.restart_scheduler()
     print(f"{len(steps)} schedulers were killed")
     assert len(steps) >= least, steps
 
 
-def _standing(member: dict[str, Any]) -> tuple[Any, ...]:
-    """Without names and numbers: another try of the same is no step further."""
+def _progress(member: dict[str, Any]) -> tuple[Any, ...]:
+    """Return the member's state without names and IDs, so that a retry is not a new step."""
     tasks = [(bool(task["ended"]), str(task["given"])) for task in member["tasks"][-1:]]
     return (member["step"], member["leaving"], member["renewal"], tasks)

@@ -1,4 +1,4 @@
-"""Clusters that were started elsewhere, and who moves them in and out."""
+"""Runs etcd members outside Mesos, for tests of adoption and move-out."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ from tests.support.free_ports import free_port
 from tests.support.real_etcd import PATIENCE, binary, enable_users
 
 NAME = members_name("etcd-mycluster")
-"""Of all members: a client with one channel to several can check no other."""
+"""The TLS name that all members share.  A gRPC channel to several members can verify no other."""
 
 
 @define(eq=False)
 class Elsewhere:
-    """Members that somebody else runs, each started by its command line."""
+    """etcd members that run outside Mesos, each started by a command line."""
 
     folder: Path
     version: str
     files: tuple[str, str] = ("", "")
-    """With TLS: the authority's certificate and key."""
+    """The paths of the CA's certificate and key.  Both are empty without TLS."""
     processes: dict[str, subprocess.Popen[bytes]] = field(factory=dict)
 
     def start(self, name: str, command: str) -> None:
@@ -50,17 +50,29 @@ class Elsewhere:
             )
 
     def begin(self, *names: str) -> list[str]:
-        """A new cluster of these, without JSON gateways; their client URLs."""
+        """Bootstrap a cluster of `names` without JSON gateways, and return its client URLs."""
         scheme = "https" if self.files[0] else "http"
         peers = {name: f"{scheme}://127.0.0.1:{free_port()}" for name in names}
         clients = {name: f"{scheme}://127.0.0.1:{free_port()}" for name in names}
-        whole = ",".join(f"{name}={url}" for name, url in peers.items())
+        initial_cluster = ",".join(f"{name}={url}" for name, url in peers.items())
         for name in names:
-            served = [f"--{kind}-client-urls={clients[name]}" for kind in ("listen", "advertise")]
-            heard = f"--initial-advertise-peer-urls={peers[name]}"
-            more = [f"--listen-peer-urls={peers[name]}", heard, f"--initial-cluster={whole}"]
-            served.append("--enable-grpc-gateway=false")
-            command = ["etcd", f"--name={name}", *served, *more, *self._secure(name)]
+            client_flags = [
+                f"--{kind}-client-urls={clients[name]}" for kind in ("listen", "advertise")
+            ]
+            advertise_flag = f"--initial-advertise-peer-urls={peers[name]}"
+            peer_flags = [
+                f"--listen-peer-urls={peers[name]}",
+                advertise_flag,
+                f"--initial-cluster={initial_cluster}",
+            ]
+            client_flags.append("--enable-grpc-gateway=false")
+            command = [
+                "etcd",
+                f"--name={name}",
+                *client_flags,
+                *peer_flags,
+                *self._tls_options(name),
+            ]
             self.start(name, " ".join(command))
         for url in clients.values():
             until(lambda: self.leader(url), f"{url} serves")  # noqa: B023
@@ -68,31 +80,31 @@ class Elsewhere:
             self._enable_users(clients.values())
         return list(clients.values())
 
-    def _secure(self, name: str) -> list[str]:
+    def _tls_options(self, name: str) -> list[str]:
         if not self.files[0]:
             return []
         self.certify(name, f"-serves=127.0.0.1,{NAME}")
         files = {"certificate": f"{name}.crt", "key": f"{name}.key", "authorities": "ca.crt"}
-        # A login takes a second otherwise on a busy machine.
+        # With the default cost, a login takes a second on a busy machine.
         return [
             "--bcrypt-cost=4",
             *etcd_tls_options(**files, members_name="", version=self.version),
         ]
 
     def certify(self, name: str, *flags: str) -> None:
-        """`name`.crt and `name`.key."""
+        """Issue `name`.crt and `name`.key, and copy the CA's certificate next to them."""
         self.folder.mkdir(exist_ok=True)
-        authority = (f"-ca-cert-file={self.files[0]}", f"-ca-key-file={self.files[1]}")
-        ctl("client-cert", name, *authority, f"-into={self.folder}", *flags)
+        ca_flags = (f"-ca-cert-file={self.files[0]}", f"-ca-key-file={self.files[1]}")
+        ctl("client-cert", name, *ca_flags, f"-into={self.folder}", *flags)
         (self.folder / "ca.crt").write_bytes(Path(self.files[0]).read_bytes())
 
     @property
     def user(self) -> str:
-        """Its name:password.  With TLS, etcd has users too."""
+        """The clients' name:password, or "".  Authentication is enabled only together with TLS."""
         return ROOT if self.files[0] else ""
 
     def tls_identity(self) -> IdentityProvider | None:
-        """An application of this cluster."""
+        """Return the TLS identity of a client application, or None without TLS."""
         if not self.files[0]:
             return None
         shop = self.folder / "shop.crt"
@@ -109,13 +121,13 @@ class Elsewhere:
             return ""
 
     def _enable_users(self, urls: Iterable[str]) -> None:
-        """From here on root alone is answered."""
+        """Enable authentication, with root as the only user."""
         files = {"cacert": "ca.crt", "cert": "shop.crt", "key": "shop.key"}
-        secure = [f"--{flag}={self.folder / file}" for flag, file in files.items()]
-        enable_users(self.version, ",".join(urls), ROOT, *secure)
+        tls_flags = [f"--{flag}={self.folder / file}" for flag, file in files.items()]
+        enable_users(self.version, ",".join(urls), ROOT, *tls_flags)
 
     def cluster_ids(self, urls: list[str]) -> set[str]:
-        """Of those that serve there."""
+        """Return the cluster IDs that the members at `urls` report."""
         return {
             GrpcGateway(url, PATIENCE, tls_identity=self.tls_identity()).status().cluster_id
             for url in urls
@@ -138,67 +150,70 @@ class Mover:
     elsewhere: Elsewhere
 
     def divided(self) -> tuple[int, int]:
-        """How many members run outside, and how many here; (0, 0) while one comes or leaves."""
-        return _divided(self.cluster.stand.record())
+        """Count the members as (external, on Mesos).  Return (0, 0) during a membership change."""
+        return _member_counts(self.cluster.stand.record())
 
     def killed_until(self, outside: int) -> None:
-        """Schedulers are killed at each step, until so many of three members run outside."""
+        """Kill the scheduler at each step, until `outside` of the three members are external."""
         wanted = (outside, 3 - outside)
-        killed_at_each_step(self.cluster, lambda record: _divided(record) == wanted, least=1)
+        killed_at_each_step(self.cluster, lambda record: _member_counts(record) == wanted, least=1)
         if outside < 3:
             self.cluster.healthy()
 
     def client_urls(self) -> list[str]:
-        """Of all members that serve, wherever they run, by the record."""
+        """Return the client URLs of all voters in the record, including external members."""
         record = self.cluster.stand.record()
         urls = []
-        for one in record["members"]:
-            if one["step"] == "voter":
-                at = f"{one['scheme']}://{one['host']}:{one['client_port']}"
-                urls.append((one.get("outside") or {}).get("client_url") or at)
+        for member in record["members"]:
+            if member["step"] == "voter":
+                url = f"{member['scheme']}://{member['host']}:{member['client_port']}"
+                urls.append((member.get("outside") or {}).get("client_url") or url)
         return urls
 
     def start_outside(self, name: str) -> None:
-        """`move-out` prints a command, which is run as it is."""
+        """Run `move-out`, and start the external member with the exact command that it prints."""
         scheme = "https" if self.elsewhere.files[0] else "http"
-        # Its clients are served at the port before that for its peers, so both have to be free:
-        # nobody else listens at this address.
+        # The client port is the peer port minus 1, so both must be free.  Use a loopback address on
+        # which nothing else listens.
         url = f"{scheme}://127.0.0.{100 + len(self.elsewhere.processes)}:{free_port()}"
         access = self.cluster.scheduler.access
-        done = execute(CTL, *access, "move-out", f"{name}={url}", seconds=240)
-        assert done.returncode == 0, done.stderr
-        if "-serves=" in done.stderr:
-            serves = done.stderr.partition("-serves=")[2].split()[0]
+        result = execute(CTL, *access, "move-out", f"{name}={url}", seconds=240)
+        assert result.returncode == 0, result.stderr
+        if "-serves=" in result.stderr:
+            serves = result.stderr.partition("-serves=")[2].split()[0]
             self.elsewhere.certify(name, f"-serves={serves}")
-        self.elsewhere.start(name, done.stdout)
+        self.elsewhere.start(name, result.stdout)
 
 
-def _divided(record: dict[str, Any]) -> tuple[int, int]:
+def _member_counts(record: dict[str, Any]) -> tuple[int, int]:
+    """Count the members as (external, on Mesos).  Return (0, 0) during a membership change."""
     members = record["members"]
-    if record["change"] or {one["step"] for one in members} != {"voter"}:
+    if record["change"] or {member["step"] for member in members} != {"voter"}:
         return 0, 0
-    outside = sum(one.get("outside") is not None for one in members)
-    return outside, len(members) - outside
+    external = sum(member.get("outside") is not None for member in members)
+    return external, len(members) - external
 
 
 @contextmanager
 def moving(
     folder: Path, version: str, *flags: str, secure: bool = False
 ) -> Iterator[tuple[Elsewhere, Callable[..., Mover]]]:
-    """What runs elsewhere, and how to begin to take in what serves at some URLs."""
+    """Start Mesos.  Yield `ExternalMembers`, and a function that prepares to adopt their URLs."""
     files = (str(folder / "ca.crt"), str(folder / "ca.key")) if secure else ("", "")
     if secure:
-        authority = (f"-ca-cert-file={files[0]}", f"-ca-key-file={files[1]}")
-        ctl("ca", "init", *authority)
-        theirs = {"ca": "ca.crt", "cert": "shop.crt", "key": "shop.key"}
-        adopts = (f"-adopt-{what}-file={folder}/elsewhere/{name}" for what, name in theirs.items())
-        flags = (*flags, *authority, *adopts, user_flag(folder))
+        ca_flags = (f"-ca-cert-file={files[0]}", f"-ca-key-file={files[1]}")
+        ctl("ca", "init", *ca_flags)
+        external_files = {"ca": "ca.crt", "cert": "shop.crt", "key": "shop.key"}
+        adopt_flags = (
+            f"-adopt-{kind}-file={folder}/elsewhere/{name}" for kind, name in external_files.items()
+        )
+        flags = (*flags, *ca_flags, *adopt_flags, user_flag(folder))
     elsewhere = Elsewhere(folder / "elsewhere", version, files)
-    with stand(folder) as here:
+    with stand(folder) as mesos:
 
         def adopting(urls: list[str]) -> Mover:
             adopt = f"-adopt={','.join(urls)}"
-            return Mover(Cluster(here, adopt, *flags, version=version), elsewhere)
+            return Mover(Cluster(mesos, adopt, *flags, version=version), elsewhere)
 
         try:
             yield elsewhere, adopting

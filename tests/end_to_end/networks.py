@@ -1,8 +1,7 @@
-"""A second network on this machine, with a loopback of its own: who is in it and who is not are
-parted from each other, and each side goes on.
+"""Creates network partitions with a second network namespace that has its own loopback.
 
-Needs the right to make network namespaces (root has it); a test that asks for one is skipped
-without it.
+Processes on both sides keep running, but cannot reach the other side.  Tests are skipped if the
+user may not create network namespaces (root may).
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ with socket.socket() as any_socket:
 print("up", flush=True)
 input()
 """
-"""SIOCSIFFLAGS with IFF_UP and IFF_RUNNING; then it stays until its input is closed."""
+"""A script that brings `lo` up (SIOCSIFFLAGS, IFF_UP | IFF_RUNNING) and waits for end of input."""
 
 
 @contextmanager
 def other_network() -> Iterator[tuple[str, ...]]:
-    """The beginning of every command line that is to be run in there."""
+    """Create a network namespace, and yield the command prefix that runs a program in it."""
     holder = subprocess.Popen(
         ["unshare", "--net", sys.executable, "-c", _LOOPBACK_UP],
         stdin=subprocess.PIPE,
@@ -44,14 +43,14 @@ def other_network() -> Iterator[tuple[str, ...]]:
         if holder.stdout.readline() != "up\n":
             assert holder.stderr is not None
             pytest.skip(f"no network of our own: {holder.stderr.read().strip()}")
-        # unshare has become the holder: it execs.
+        # unshare execs the script, so the holder's PID identifies the namespace.
         yield ("nsenter", f"--net=/proc/{holder.pid}/ns/net")
         assert holder.stdin is not None
         holder.stdin.close()
 
 
 def move(sandbox: Path, prefix: tuple[str, ...]) -> None:
-    """From its next start on, the etcd of this sandbox runs in there."""
+    """Make the sandbox's etcd run in the network namespace of `prefix` from its next start."""
     etcd = sandbox / "etcd"
     etcd.rename(sandbox / "etcd.moved")
     etcd.write_text(f'#!/bin/sh\nexec {" ".join(prefix)} ./etcd.moved "$@"\n')
@@ -59,86 +58,86 @@ def move(sandbox: Path, prefix: tuple[str, ...]) -> None:
 
 
 class Doors:
-    """Lets connections through between this network and the other one, address by address."""
+    """Forwards TCP connections for chosen addresses between the two network namespaces."""
 
     def __init__(self, prefix: tuple[str, ...]) -> None:
-        """`prefix` is that of the other network."""
-        self._other = prefix[1].removeprefix("--net=")
-        self._open: dict[str, list[socket.socket]] = {}
+        """Use the namespace of `prefix`, which `other_network` yields."""
+        self._namespace_path = prefix[1].removeprefix("--net=")
+        self._sockets: dict[str, list[socket.socket]] = {}
 
     def inward(self, address: str) -> None:
-        """Who is in there reaches this address out here."""
+        """Let processes in the other namespace connect to `address` in the test's namespace."""
         host, port = address.split(":")
-        listener = self._there(lambda: socket.create_server((host, int(port))))
+        listener = self._socket_in_namespace(lambda: socket.create_server((host, int(port))))
         self._serve(address, listener, lambda: socket.create_connection((host, int(port))))
 
     def outward(self, address: str) -> None:
-        """Who is out here reaches this address in there."""
+        """Let processes in the test's namespace connect to `address` in the other namespace."""
         host, port = address.split(":")
         connect = functools.partial(socket.create_connection, (host, int(port)))
         listener = socket.create_server((host, int(port)))
-        self._serve(address, listener, lambda: self._there(connect))
+        self._serve(address, listener, lambda: self._socket_in_namespace(connect))
 
     def shut(self, address: str) -> None:
-        """Nothing gets through any more, and what is under way breaks off."""
-        for one in self._open.pop(address):
+        """Stop forwarding `address`, and close its open connections."""
+        for sock in self._sockets.pop(address):
             with suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
-            one.close()
+                sock.shutdown(socket.SHUT_RDWR)
+            sock.close()
 
     def shut_all(self) -> None:
-        for address in list(self._open):
+        for address in list(self._sockets):
             self.shut(address)
 
-    def _there(self, make: Callable[[], socket.socket]) -> socket.socket:
-        """A socket made in the other network.  A thread enters it, and ends with that."""
-        made: list[socket.socket] = []
+    def _socket_in_namespace(self, make: Callable[[], socket.socket]) -> socket.socket:
+        """Call `make` in the other namespace.  Use a temporary thread, which setns moves there."""
+        sockets: list[socket.socket] = []
 
         def enter() -> None:
-            with Path(self._other).open() as namespace:
+            with Path(self._namespace_path).open() as namespace:
                 if ctypes.CDLL(None).setns(namespace.fileno(), _CLONE_NEWNET) == 0:
                     with suppress(OSError):
-                        made.append(make())
+                        sockets.append(make())
 
         thread = threading.Thread(target=enter)
         thread.start()
         thread.join()
-        if not made:
+        if not sockets:
             raise ConnectionError("no socket in the other network")
-        return made[0]
+        return sockets[0]
 
     def _serve(
         self, address: str, listener: socket.socket, connect: Callable[[], socket.socket]
     ) -> None:
-        self._open[address] = [listener]
+        self._sockets[address] = [listener]
 
         def accept() -> None:
             with suppress(OSError, KeyError):
                 while True:
-                    one, _ = listener.accept()
+                    client, _ = listener.accept()
                     try:
-                        other = connect()
+                        upstream = connect()
                     except OSError:
-                        one.close()
+                        client.close()
                         continue
-                    self._open[address] += [one, other]
-                    for source, target in ((one, other), (other, one)):
-                        _thread(functools.partial(_pass_on, source, target))
+                    self._sockets[address] += [client, upstream]
+                    for source, target in ((client, upstream), (upstream, client)):
+                        _start_thread(functools.partial(_relay, source, target))
 
-        _thread(accept)
+        _start_thread(accept)
 
 
 _CLONE_NEWNET = 0x40000000
 
 
-def _thread(run: Callable[[], None]) -> None:
+def _start_thread(run: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def _pass_on(source: socket.socket, target: socket.socket) -> None:
+def _relay(source: socket.socket, target: socket.socket) -> None:
     with suppress(OSError):
         while block := source.recv(65536):
             target.sendall(block)
-    for one in (source, target):
+    for sock in (source, target):
         with suppress(OSError):
-            one.shutdown(socket.SHUT_RDWR)
+            sock.shutdown(socket.SHUT_RDWR)

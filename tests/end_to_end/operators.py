@@ -1,4 +1,4 @@
-"""What operators do to Mesos and to programs, while clients write."""
+"""Operator actions on Mesos and on the executables, and a client that writes during them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ELECTION = 10.0
 
 
 def another_executor(folder: Path) -> Path:
-    """One that does the same, and has another hash."""
+    """Return a copy of the executor that behaves the same but has a different hash."""
     copy = folder / "etcd-mesos-executor"
     shutil.copy(BIN / copy.name, copy)
     with zipfile.ZipFile(copy, "a") as archive:
@@ -33,8 +33,10 @@ def another_executor(folder: Path) -> Path:
 
 @contextmanager
 def writing(through: Proxy) -> Iterator[None]:
-    """A client writes twenty times a second.  It never fails for longer than an election takes,
-    and finds all that was acknowledged."""
+    """Write through the proxy twenty times a second during the block.
+
+    Assert that writes fail for no longer than an election, and that no acknowledged write is lost.
+    """
     through.put("key", "once it is there")
     with Writer([through.url]) as writer:
         yield
@@ -45,29 +47,29 @@ def writing(through: Proxy) -> Iterator[None]:
 
 
 def drain(master: str, agent_id: str, *, mark_gone: bool = False) -> None:
-    """DRAIN_AGENT: Mesos asks all tasks there to end at once; and the agent never returns."""
-    asked = {
+    """Send DRAIN_AGENT, which kills all the agent's tasks.  `mark_gone` also retires the agent."""
+    request = {
         "agent_id": {"value": agent_id},
         "max_grace_period": {"nanoseconds": 10**9},
         "mark_gone": mark_gone,
     }
-    post(master, "/api/v1", {"type": "DRAIN_AGENT", "drain_agent": asked})
+    post(master, "/api/v1", {"type": "DRAIN_AGENT", "drain_agent": request})
 
 
 def drained(master: str) -> list[str]:
-    """The ids of the agents on which no task is left."""
+    """Return the IDs of the agents that have finished draining."""
     agents = json.loads(get(master, "/slaves")[1])["slaves"]
     return [a["id"] for a in agents if (a.get("drain_info") or {}).get("state") == "DRAINED"]
 
 
 def reactivate(master: str, agent_id: str) -> None:
-    """After it was drained: it gets tasks again."""
-    asked = {"agent_id": {"value": agent_id}}
-    post(master, "/api/v1", {"type": "REACTIVATE_AGENT", "reactivate_agent": asked})
+    """Let a drained agent run tasks again."""
+    request = {"agent_id": {"value": agent_id}}
+    post(master, "/api/v1", {"type": "REACTIVATE_AGENT", "reactivate_agent": request})
 
 
 def schedule_maintenance(master: str, machine: Mapping[str, str]) -> None:
-    """Have it go down in two minutes, for an hour."""
+    """Schedule an hour of maintenance for `machine`, starting in two minutes."""
     start = time.time_ns() + 120 * 10**9
     window = {
         "machine_ids": [machine],
@@ -80,25 +82,25 @@ def schedule_maintenance(master: str, machine: Mapping[str, str]) -> None:
 
 
 def answers_to_maintenance(master: str) -> list[str]:
-    """What frameworks say of machines that are to go down."""
+    """Return the frameworks' responses to the inverse offers for draining machines."""
     machines = json.loads(get(master, "/maintenance/status")[1]).get("draining_machines", [])
-    return [one["status"] for machine in machines for one in machine.get("statuses", [])]
+    return [response["status"] for machine in machines for response in machine.get("statuses", [])]
 
 
 def post(master: str, path: str, body: Mapping[str, Any]) -> None:
-    """Ask a master for something that it may take some moments to do."""
+    """POST `body` to the master, which must accept it but may apply it asynchronously."""
     connection = http.client.HTTPConnection(master, timeout=20)
     with closing(connection):
         connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        assert answer.status in (200, 202), answer.read()
+        response = connection.getresponse()
+        assert response.status in (200, 202), response.read()
 
 
 def broken_etcd(folder: Path) -> Path:
-    """One that tells its version, and does not start."""
-    made = folder / "broken" / "etcd"
-    made.parent.mkdir()
-    version = f'[ "$1" = --version ] && exec {binary(VERSION)} --version'
-    made.write_text(f"#!/bin/sh\n{version}\necho out of order >&2\nexit 1\n")
-    made.chmod(0o755)
-    return made
+    """Create a fake etcd that prints its version but fails to start, and return its path."""
+    path = folder / "broken" / "etcd"
+    path.parent.mkdir()
+    print_version = f'[ "$1" = --version ] && exec {binary(VERSION)} --version'
+    path.write_text(f"#!/bin/sh\n{print_version}\necho out of order >&2\nexit 1\n")
+    path.chmod(0o755)
+    return path

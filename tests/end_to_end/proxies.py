@@ -1,4 +1,4 @@
-"""The proxy's daemon beside a Mesos, and clients that use nothing but its address."""
+"""Runs etcd-mesos-proxy, and clients that know only the proxy's address."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.waiting import LIMIT, TimedOut
 
 
 class Proxy:
-    """One proxy, and etcdctl through it."""
+    """A proxy process, with methods that run etcdctl through it."""
 
     def __init__(self, master: str, version: str, *flags: str, executables: Path = BIN) -> None:
         self.address = f"127.0.0.1:{free_port()}"
@@ -33,7 +33,7 @@ class Proxy:
         )
 
     def command(self, *arguments: str, seconds: float = PATIENCE) -> list[str]:
-        """A command line for etcdctl, which gives up after `seconds`."""
+        """Return an etcdctl command line that uses the proxy and times out after `seconds`."""
         return [self._etcdctl, f"--endpoints={self.address}", *timeouts(seconds), *arguments]
 
     def etcdctl(
@@ -42,25 +42,28 @@ class Proxy:
         return execute(*self.command(*arguments, seconds=seconds))
 
     def put(self, key: str, value: str) -> float:
-        """Put, and again until it is done, as a client would; returns the seconds it took."""
+        """Write the key, retrying until it succeeds, and return the seconds that this took."""
         began = time.monotonic()
-        self._done("put", key, value)
+        self._retry_etcdctl("put", key, value)
         return time.monotonic() - began
 
     def value(self, key: str) -> str:
-        """Asked for again until there is an answer; "" if there is no such key."""
-        return self._done("get", key, "--print-value-only").strip()
+        """Read the key, retrying until it succeeds.  Return "" if the key does not exist."""
+        return self._retry_etcdctl("get", key, "--print-value-only").strip()
 
-    def _done(self, *arguments: str) -> str:
-        """Each try is short, so that the total shows how long the proxy did not serve."""
+    def _retry_etcdctl(self, *arguments: str) -> str:
+        """Retry etcdctl until it succeeds, and return its output.
+
+        Each attempt is short, so that the total time shows how long the proxy did not serve.
+        """
         began = time.monotonic()
-        while (done := self.etcdctl(*arguments, seconds=1)).returncode != 0:
+        while (result := self.etcdctl(*arguments, seconds=1)).returncode != 0:
             if time.monotonic() - began > LIMIT:
-                raise TimedOut(f"{done.stderr}\n{self.said()}")
-        return done.stdout
+                raise TimedOut(f"{result.stderr}\n{self.said()}")
+        return result.stdout
 
     def said(self) -> str:
-        """Its log so far."""
+        """Return the proxy's log so far."""
         return "\n".join(self.daemon.drain())
 
     def end(self, number: int = signal.SIGTERM) -> int:
@@ -69,17 +72,17 @@ class Proxy:
 
 @contextmanager
 def proxy(master: str, version: str, *flags: str, executables: Path = BIN) -> Iterator[Proxy]:
-    """One that is ended at the end of the block."""
-    made = Proxy(master, version, *flags, executables=executables)
+    """Run a proxy for the duration of the block."""
+    started = Proxy(master, version, *flags, executables=executables)
     try:
-        yield made
+        yield started
     finally:
-        made.end()
+        started.end()
 
 
 @contextmanager
 def watching(through: Proxy, log: Path, *arguments: str) -> Iterator[Path]:
-    """An `etcdctl watch` that is never restarted.  Its output goes to `log`."""
+    """Run `etcdctl watch` during the block, without restarting it.  Its output goes to `log`."""
     command = through.command("watch", *arguments)
     with log.open("wb") as output:
         watcher = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""How tests take a quorum away, and what must be true after a reseed."""
+"""Helpers that cause a quorum loss, and check the cluster after a reseed."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ TIMEOUT = 5.0
 """The shortest -reseed-timeout that a scheduler accepts."""
 QUICK_RESEED = f"-reseed-timeout={TIMEOUT:g}"
 QUICK_TO_LOSE = ("-agent-ping-timeout-seconds=0.5",)
-"""Mesos gives up an agent that it does not hear for five times as long."""
+"""Flags with which Mesos marks a silent agent unreachable after five pings of 0.5 s."""
 
 
 def reseed_stage(here: Cluster) -> str:
-    """The stage in the record; "" while there is no reseed."""
+    """Return the reseed's stage in the record, or "" if no reseed is in progress."""
     reseed = here.stand.record()["reseed"]
     return "" if reseed is None else reseed["stage"]
 
 
 def reseeded(here: Cluster) -> dict[str, Any]:
-    """Wait for a reseed, check its report, and return that."""
+    """Wait for a reseed, and check and return its report."""
     report = until(lambda: here.stats().get("reseeds"), "reseeded", LASTING)[-1]
     assert here.stats()["cluster_id"] != ""
     assert report["generation"] == here.stats()["generation"] > here.first_generation
@@ -40,8 +40,11 @@ def reseeded(here: Cluster) -> dict[str, Any]:
 
 
 def kept_what_it_promised(here: Cluster, report: Mapping[str, Any]) -> list[int]:
-    """The revisions of the lost writes, which must all be above the seed's.  The seed must accept a
-    write, at a revision above all earlier ones if its etcd can raise revisions."""
+    """Assert that only writes after the seed's revision were lost, and return their revisions.
+
+    The seed must also accept a write.  If the reseed bumped the revision, that write's revision
+    must exceed all earlier ones.
+    """
     url = here.members()[report["member"]]["clientURL"]
     first = put(url, "first", "write")
     lost = lost_revisions(here.writers, url)
@@ -58,7 +61,7 @@ def highest_acknowledged(here: Cluster) -> int:
 
 @contextmanager
 def stopped(*pids: int) -> Iterator[None]:
-    """Those processes stand still meanwhile; they go on if they are there still."""
+    """Suspend the processes during the block, then resume those that still exist."""
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:
@@ -70,10 +73,10 @@ def stopped(*pids: int) -> Iterator[None]:
 
 
 class Gate:
-    """Before the etcd of one member: whatever starts it waits until it is let through."""
+    """Wraps a member's etcd binary, so that each start blocks until `let_one_through` is called."""
 
     def __init__(self, sandbox: Path, *, copies: bool = True) -> None:
-        """Without `copies`, an etcd that runs on a copy of the data does not wait."""
+        """Install the wrapper.  If `copies` is false, etcd starts freely on a copy of the data."""
         self._ticket = sandbox / "ticket"
         (sandbox / "etcd").rename(sandbox / "etcd-itself")
         bypass = 'case "$*" in *--force-new-cluster*) exec ./etcd-itself "$@" ;; esac'
@@ -90,12 +93,12 @@ class Gate:
 
 
 def lead(here: Cluster, name: str) -> None:
-    """Have that member lead."""
+    """Make the member `name` the leader, and wait until it reports that."""
     urls = {member["name"]: member["clientURL"] for member in here.members().values()}
-    said = status(urls[name])
-    member = said["header"]["member_id"]
+    response = status(urls[name])
+    member = response["header"]["member_id"]
     for url in urls.values():
-        if status(url)["header"]["member_id"] == said["leader"] != member:
+        if status(url)["header"]["member_id"] == response["leader"] != member:
             etcdctl(here.version, url, "move-leader", f"{int(member):x}")
     until(lambda: status(urls[name])["leader"] == member, f"{name} leads")
 

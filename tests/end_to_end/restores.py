@@ -18,8 +18,10 @@ LEASE = "4242"
 
 @contextmanager
 def cluster_with_keys(folder: Path, *flags: str, **options: Any) -> Iterator[Cluster]:
-    """It has WRITTEN, which may be in no backup yet.  Backups go to `folder`/backups, unless
-    `flags` name another target."""
+    """Yield a cluster that holds the keys of WRITTEN, which may not be backed up yet.
+
+    Backups go to `folder`/backups, unless `flags` name another target.
+    """
     with cluster(folder, f"-backup-url=file://{folder}/backups", *flags, **options) as here:
         url = here.endpoints()[0]
         call(url, "/v3/lease/grant", {"TTL": 3600, "ID": LEASE})
@@ -32,7 +34,7 @@ def cluster_with_keys(folder: Path, *flags: str, **options: Any) -> Iterator[Clu
 
 
 def logged(here: Cluster) -> int:
-    """The newest revision that the change log can restore."""
+    """Return the newest revision that the change log can restore, or 0."""
     windows = here.backups()["change_log"]["windows"]
     return max((window["last_revision"] for window in windows), default=0)
 
@@ -49,6 +51,7 @@ def restored(here: Cluster, before: dict[str, Any]) -> dict[str, Any]:
 
 
 def holds_everything(url: str, report: dict[str, Any]) -> None:
+    """Assert that the keys and the lease were restored, and that revisions keep increasing."""
     assert keys(url, "key-") == WRITTEN
     lease = call(url, "/v3/lease/timetolive", {"ID": LEASE, "keys": True})
     assert int(lease["TTL"]) > 0
@@ -58,5 +61,5 @@ def holds_everything(url: str, report: dict[str, Any]) -> None:
 
 
 def another(folder: Path, number: int) -> tuple[str, ...]:
-    """The flags for another framework, whose cluster has the same name."""
+    """Return the flags for another framework whose cluster has the same name."""
     return (f"-framework-name=f-{number}", f"-zk-framework-persist=file://{folder}/record-{number}")

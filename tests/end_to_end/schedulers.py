@@ -32,7 +32,7 @@ from tests.support.waiting import LIMIT
 OLD, VERSION = VERSIONS
 PROBES = "-probe-interval-seconds=1"
 LASTING = 0.3
-"""Seconds between two checks for a state that lasts.  Each costs the scheduler CPU time."""
+"""The polling interval for a state that lasts.  Each poll costs the scheduler CPU time."""
 SESSION = 10.0
 """Seconds after which ZooKeeper lets the next scheduler take over.  A scheduler gives ZooKeeper a
 third of that to answer, which a busy machine needs."""
@@ -41,7 +41,7 @@ OF_SESSION = f"-zk-session-timeout-seconds={SESSION:g}"
 
 @define(eq=False)
 class Scheduler:
-    """One scheduler process, and how to ask it."""
+    """A scheduler process, and a client for its admin API."""
 
     daemon: Daemon
     admin: str
@@ -49,7 +49,7 @@ class Scheduler:
 
     @property
     def access(self) -> tuple[str, ...]:
-        """The flags with which etcd-mesos-ctl reaches it."""
+        """The flags with which etcd-mesos-ctl reaches this scheduler."""
         token = (f"-token-file={self.token_file}",) if self.token_file else ()
         return f"-admin={self.admin}", *token
 
@@ -63,29 +63,32 @@ class Scheduler:
         self.daemon.process.send_signal(number)
 
     def reasons(self) -> list[str]:
-        """The codes of what it says of the phase."""
+        """Return the reason codes that explain the cluster's phase."""
         return [reason["reason"] for reason in self.stats()["reasons"]]
 
     def findings(self) -> list[str]:
         return [finding["name"] for finding in self.stats()["findings"]]
 
     def members_with(self, finding: str) -> list[str]:
-        """The members that have this finding, sorted; "" stands for the cluster."""
+        """Return the sorted names of the members with `finding`; "" stands for the cluster."""
         return sorted(f["member"] for f in self.stats()["findings"] if f["name"] == finding)
 
     def stats(self) -> dict[str, Any]:
-        """Raises OSError while it does not answer, which `until` waits for."""
+        """Return /stats.
+
+        Raises OSError if the scheduler does not respond; `until` retries that.
+        """
         return stats(self.admin)
 
     def ended(self) -> int:
-        """Its exit status, once it has ended by itself."""
+        """Wait for the scheduler to exit by itself, and return its exit status."""
         self.daemon.read_to_the_end()
         return self.daemon.process.wait(LIMIT)
 
 
 @define(eq=False)
 class Stand:
-    """A Mesos, and the schedulers started on it."""
+    """A test stand: a running Mesos, and the schedulers that were started on it."""
 
     folder: Path
     master: str
@@ -95,7 +98,7 @@ class Stand:
 
     @property
     def file(self) -> Path:
-        """Where the record is kept, unless a scheduler is told otherwise."""
+        """The path of the record, unless a scheduler's flags override it."""
         return self.folder / "record" / "etcd-mycluster" / "record.json"
 
     def record(self) -> dict[str, Any]:
@@ -103,7 +106,7 @@ class Stand:
         return stored
 
     def last_tasks(self) -> list[dict[str, Any]]:
-        """What is on record of the task of each member."""
+        """Return the record's entry for the latest task of each member."""
         return [member["tasks"][-1] for member in self.record()["members"]]
 
     def scheduler(
@@ -113,30 +116,30 @@ class Stand:
         prefix: tuple[str, ...] = (),
         executables: Path = BIN,
     ) -> Scheduler:
-        """Another scheduler of the cluster; `flags` come last."""
-        admin = free_port()
-        given = dict(flag.partition("=")[::2] for flag in flags)
+        """Start another scheduler for the cluster.  `flags` override the defaults."""
+        admin_port = free_port()
+        flag_values = dict(flag.partition("=")[::2] for flag in flags)
         daemon = Daemon(
             str(executables / "etcd-mesos-scheduler"),
             f"-master={self.master}",
             "-cluster-name=mycluster",
             f"-executor-bin={executables / 'etcd-mesos-executor'}",
-            f"-etcd-bin={given.get('-etcd-bin') or binary(VERSION)}",
-            f"-admin-port={admin}",
+            f"-etcd-bin={flag_values.get('-etcd-bin') or binary(VERSION)}",
+            f"-admin-port={admin_port}",
             f"-artifact-port={self.artifact_port if artifact_port is None else artifact_port}",
             f"-zk-framework-persist=file://{self.folder}/record",
             PROBES,
             *flags,
             prefix=prefix,
         )
-        # It listens where it reaches the master.
-        address = f"{self.master.partition(':')[0]}:{admin}"
-        made = Scheduler(daemon, address, given.get("-admin-token-file", ""))
-        self.started.append(made)
-        return made
+        # The scheduler listens on the address from which it reaches the master.
+        address = f"{self.master.partition(':')[0]}:{admin_port}"
+        scheduler = Scheduler(daemon, address, flag_values.get("-admin-token-file", ""))
+        self.started.append(scheduler)
+        return scheduler
 
     def etcds(self, *names: str) -> dict[str, int]:
-        """The pids of these members' etcds."""
+        """Return the etcd PIDs of these members, by name."""
         return {name: etcd_process(self.folder, name) for name in names}
 
     def end_member(self, name: str) -> None:
@@ -144,8 +147,8 @@ class Stand:
 
     def inject(self, action: str, **body: Any) -> None:
         """Break or repair a part of Mesos, through the control API."""
-        status, answer = control(self.control, action, **body)
-        assert status == 200, answer
+        status, response = control(self.control, action, **body)
+        assert status == 200, response
 
     def frameworks(self, kind: str = "frameworks") -> list[str]:
         return [f["id"] for f in json.loads(get(self.master, "/state")[1])[kind]]
@@ -156,65 +159,68 @@ def names(scheduler: Scheduler) -> list[str]:
 
 
 def healthy(scheduler: Scheduler, without: Collection[str] = ()) -> dict[str, Any]:
-    """Its /stats, once the cluster is healthy and these members are gone."""
+    """Wait until the cluster is healthy and has no member in `without`.  Return /stats."""
 
     def when_healthy() -> dict[str, Any] | None:
-        now = scheduler.stats()
-        remaining = [member for member in now["members"] if member["name"] in without]
-        return now if now["phase"] == "healthy" and not remaining else None
+        current = scheduler.stats()
+        remaining = [member for member in current["members"] if member["name"] in without]
+        return current if current["phase"] == "healthy" and not remaining else None
 
     what = f"healthy without {', '.join(without)}" if without else "healthy"
     return until(when_healthy, what, LASTING)
 
 
 def seen(condition: Callable[[], bool], what: str) -> None:
-    """Waits for something that passes in milliseconds."""
+    """Wait for a condition that may hold for only a few milliseconds."""
     until(condition, what, pause=0.0)
 
 
 def caught(stand: Stand, lost: str, moment: Callable[[dict[str, Any]], bool]) -> bool:
-    """Whether the record was seen at that moment of the replacement of `lost`, before it was over.
+    """Poll until `moment(record)` holds.  Return False if `lost` is fully replaced first.
 
-    Such a moment may last milliseconds, in which this process need not get to run.
+    The moment may last only milliseconds, during which this process may not be scheduled.
     """
 
-    def now() -> str:
+    def outcome() -> str:
         record = stand.record()
         if moment(record):
             return "caught"
         steps = {member["name"]: member["step"] for member in record["members"]}
-        whole = len(steps) == record["target_size"] and set(steps.values()) == {"voter"}
-        return "missed" if whole and lost not in steps else ""
+        complete = len(steps) == record["target_size"] and set(steps.values()) == {"voter"}
+        return "missed" if complete and lost not in steps else ""
 
-    return bool(until(now, f"{lost} is being replaced", pause=0.0) == "caught")
+    return bool(until(outcome, f"{lost} is being replaced", pause=0.0) == "caught")
 
 
 def listed(stand: Stand, scheduler: Scheduler) -> list[str]:
-    """The names that etcd lists as voters, sorted."""
+    """Return the sorted names of the voters in etcd's member list."""
     endpoints = ",".join(m["clientURL"] for m in scheduler.stats()["members"])
-    said = etcdctl(VERSION, endpoints, "member", "list", "-w=json")
-    return sorted(m["name"] for m in json.loads(said)["members"] if not m.get("isLearner"))
+    output = etcdctl(VERSION, endpoints, "member", "list", "-w=json")
+    return sorted(m["name"] for m in json.loads(output)["members"] if not m.get("isLearner"))
 
 
 @contextmanager
 def stand(folder: Path, *flags: str) -> Iterator[Stand]:
-    """`flags` are for etcd-mesos-local, and come last."""
+    """Start Mesos with five agents, and yield its `Stand`.  `flags` go to etcd-mesos-local."""
     with local(folder, "-mesos-only", "-agents=5", *flags) as mesos:
-        with on(folder, *mesos_of(mesos)) as made:
-            yield made
+        with on(folder, *mesos_of(mesos)) as test_stand:
+            yield test_stand
 
 
 @contextmanager
 def on(folder: Path, master: str, control: str = "") -> Iterator[Stand]:
-    """On a Mesos that somebody else has started below `folder`."""
-    made = Stand(folder, master, control)
+    """Yield a `Stand` for a Mesos that already runs below `folder`.
+
+    Kill its schedulers on exit.
+    """
+    test_stand = Stand(folder, master, control)
     try:
-        yield made
+        yield test_stand
     except BaseException:
-        diagnosis.tell([scheduler.daemon for scheduler in made.started])
+        diagnosis.tell([scheduler.daemon for scheduler in test_stand.started])
         raise
     finally:
-        for scheduler in made.started:
+        for scheduler in test_stand.started:
             if scheduler.daemon.process.poll() is None:
                 scheduler.signal(signal.SIGCONT)
                 scheduler.kill()

@@ -1,4 +1,4 @@
-"""Starts the built executables on free ports, reads what they say, and ends them."""
+"""Starts the built executables on free ports, reads their output, and stops them."""
 
 from __future__ import annotations
 
@@ -26,21 +26,24 @@ from tests.support.waiting import LIMIT, TimedOut
 
 BIN = PROJECT / "bin"
 BOTH = [pytest.param("real", marks=real_mesos.needed), "embedded"]
-"""Parameters of a story that is told on Apache Mesos and on the embedded one.  Few are: that both
-are the same to a scheduler is what tests/local_mesos/contract holds."""
+"""Parameters for a test that runs on both Apache Mesos and the embedded Mesos.
+
+Few tests need to, because tests/local_mesos/contract checks that both behave the same towards a
+scheduler.
+"""
 PRESENT_MESOS = "real" if real_mesos.here() else "embedded"
-"""What all other stories are told on."""
+"""The Mesos on which all other tests run."""
 on_each_etcd = pytest.mark.parametrize(
     "version", [VERSIONS[-1], pytest.param(VERSIONS[0], marks=pytest.mark.long)]
 )
-"""`make test-all` has the story with one, `make test-long` with the other."""
+"""Runs a test with the newest etcd in `make test-all`, and with the oldest in `make test-long`."""
 
 
 class Daemon:
-    """One of our executables with its output, line by line."""
+    """A process of one of the built executables, whose output is captured line by line."""
 
     def __init__(self, program: str, *arguments: str, prefix: tuple[str, ...] = ()) -> None:
-        """`prefix` is a command that execs what follows it."""
+        """Start `program`.  `prefix` is a wrapper command that execs its arguments."""
         self.program = program
         self.process = subprocess.Popen(
             [*prefix, str(BIN / program), *arguments],
@@ -62,27 +65,27 @@ class Daemon:
         self._queue.put(None)
 
     def wait_for(self, beginning: str) -> str:
-        """The rest of the first line that starts with `beginning`."""
-        for line in self._following():
+        """Wait for the next line that starts with `beginning`, and return the rest of it."""
+        for line in self._unread_lines():
             if line.startswith(beginning):
                 return line.removeprefix(beginning).strip()
-        said = "\n".join(self.lines)
-        raise AssertionError(f"no line starts with {beginning!r}:\n{said}")
+        output = "\n".join(self.lines)
+        raise AssertionError(f"no line starts with {beginning!r}:\n{output}")
 
     def wait_for_part(self, part: str) -> str:
-        """The first line that holds `part`."""
-        for line in self._following():
+        """Wait for the next line that contains `part`, and return it."""
+        for line in self._unread_lines():
             if part in line:
                 return line
-        said = "\n".join(self.lines)
-        raise AssertionError(f"no line holds {part!r}:\n{said}")
+        output = "\n".join(self.lines)
+        raise AssertionError(f"no line holds {part!r}:\n{output}")
 
     def read_to_the_end(self) -> list[str]:
-        """All lines, once the process has closed its output.  Fails if it does not in time."""
-        return list(self._following())
+        """Return the unread lines, once the process has closed its output.  Raises TimedOut."""
+        return list(self._unread_lines())
 
     def drain(self) -> list[str]:
-        """All lines it has said so far."""
+        """Return all output lines so far, without waiting."""
         while not self._queue.empty():
             line = self._queue.get()
             if line is None:
@@ -91,7 +94,7 @@ class Daemon:
             self.lines.append(line)
         return self.lines
 
-    def _following(self) -> Iterator[str]:
+    def _unread_lines(self) -> Iterator[str]:
         deadline = time.monotonic() + LIMIT
         while True:
             try:
@@ -104,20 +107,20 @@ class Daemon:
             yield line
 
     def end(self, number: int = signal.SIGINT) -> int:
-        """Send the signal and wait for the end; returns the exit status."""
+        """Send the signal, wait for the process to exit, and return its exit status."""
         if self.process.poll() is None:
             self.process.send_signal(number)
         try:
             status = self.process.wait(LIMIT)
         finally:
-            self.process.kill()  # one that hangs would slow all later tests down
+            self.process.kill()  # a hung process would slow down all later tests
         self._reader.join(LIMIT)
         return status
 
 
 @contextmanager
 def local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) -> Iterator[Daemon]:
-    """etcd-mesos-local on free ports with everything below `folder`; `mesos` as -mesos takes it."""
+    """Run etcd-mesos-local on free ports below `folder`.  `mesos` is the value of -mesos."""
     with block_of_ports() as first_port:
         daemon = Daemon(
             "etcd-mesos-local",
@@ -140,44 +143,44 @@ def local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) -> Iterator
 
 
 def mesos_of(daemon: Daemon) -> tuple[str, str]:
-    """host:port of the master and of the control API, as etcd-mesos-local prints them."""
+    """Return host:port of the master and of the control API, from etcd-mesos-local's output."""
     master = daemon.wait_for("Mesos master: http://").split(" ")[0]
     return master, daemon.wait_for("control of Mesos: http://")
 
 
 def control(address: str, action: str, **body: Any) -> tuple[int, Any]:
-    """(status, answer) of a call to the control API of etcd-mesos-local."""
+    """Call the control API of etcd-mesos-local, and return the HTTP status and the body."""
     with closing(http.client.HTTPConnection(address, timeout=60)) as connection:
         connection.request("POST", f"/control/{action}", json.dumps(body))
-        answer = connection.getresponse()
-        text = answer.read().decode()
-        return answer.status, json.loads(text) if answer.status == 200 else text
+        response = connection.getresponse()
+        text = response.read().decode()
+        return response.status, json.loads(text) if response.status == 200 else text
 
 
 def get(address: str, path: str) -> tuple[int, str]:
-    """(status, body) of a GET at host:port."""
+    """GET `path` from host:port, and return the HTTP status and the body."""
     connection = http.client.HTTPConnection(address, timeout=20)
     try:
         connection.request("GET", path)
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
+        response = connection.getresponse()
+        return response.status, response.read().decode()
     finally:
         connection.close()
 
 
 def stats(address: str) -> dict[str, Any]:
-    """The body of /stats."""
+    """Return the parsed body of /stats."""
     body: dict[str, Any] = json.loads(get(address, "/stats")[1])
     return body
 
 
 def until(condition: Any, what: str, pause: float = 0.1) -> Any:
-    """The first true value of `condition`, asked after every `pause` seconds.
+    """Poll `condition` every `pause` seconds, and return its first true value.
 
-    No answer is none: who does not listen yet, or is too busy to answer, is asked again.
+    Failed requests are retried, because a daemon may not listen yet or may be too busy to respond.
     """
-    unanswered = (OSError, http.client.HTTPException, json.JSONDecodeError)
-    return waiting.until(condition, what, pause, ignoring=unanswered)
+    request_errors = (OSError, http.client.HTTPException, json.JSONDecodeError)
+    return waiting.until(condition, what, pause, ignoring=request_errors)
 
 
 def state_after_startup(master: str) -> dict[str, Any]:
@@ -197,33 +200,33 @@ def state_after_startup(master: str) -> dict[str, Any]:
 
 
 def processes_below(folder: Path) -> list[str]:
-    """Command lines of all processes whose working folder or arguments are below `folder`."""
-    found = []
+    """Return the command lines of the processes that run below `folder` or name it."""
+    commands = []
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit() or entry.name == str(os.getpid()):
             continue
         try:
             command = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
-            working = os.readlink(entry / "cwd")
+            cwd = os.readlink(entry / "cwd")
         except OSError:
             continue
-        if str(folder) in command or working.startswith(str(folder)):
-            found.append(command)
-    return found
+        if str(folder) in command or cwd.startswith(str(folder)):
+            commands.append(command)
+    return commands
 
 
 def etcd_process(folder: Path, member: str) -> int:
-    """The pid of the etcd of that name below `folder`."""
+    """Return the PID of the member's etcd, which must be running below `folder`."""
     return _process(folder, lambda arguments, _: f"--name={member}" in arguments, member)
 
 
 def executor_process(folder: Path, member: str) -> int:
-    """The pid of the executor that runs the member of that name below `folder`."""
-    own = f"MESOS_EXECUTOR_ID={member}-".encode()
+    """Return the PID of the member's executor, which must be running below `folder`."""
+    id_variable = f"MESOS_EXECUTOR_ID={member}-".encode()
     return _process(
         folder,
         lambda arguments, process: (
-            "-etcd-bin=./etcd" in arguments and own in (process / "environ").read_bytes()
+            "-etcd-bin=./etcd" in arguments and id_variable in (process / "environ").read_bytes()
         ),
         f"the executor of {member}",
     )
@@ -250,7 +253,7 @@ def destroy(folder: Path, *members: str) -> None:
 
 
 def running(pid: int) -> bool:
-    """Whether that process exists and is not a zombie."""
+    """Return whether the process exists and is not a zombie."""
     try:
         return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
     except OSError:
@@ -268,13 +271,14 @@ def _process(folder: Path, matches: Callable[[list[str], Path], bool], what: str
 
 
 def _processes(folder: Path, matches: Callable[[list[str], Path], bool]) -> Iterator[int]:
+    """Yield the PIDs below `folder` for which `matches(arguments, /proc entry)` is true."""
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():
             continue
         try:
             arguments = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
-            working = os.readlink(entry / "cwd")
-            if working.startswith(str(folder)) and matches(arguments, entry):
+            cwd = os.readlink(entry / "cwd")
+            if cwd.startswith(str(folder)) and matches(arguments, entry):
                 yield int(entry.name)
         except OSError:
             continue

@@ -1,4 +1,4 @@
-"""What -adopt-dry-run prints about a real etcd.  It needs no Mesos."""
+"""-adopt-dry-run reports the blockers of a real etcd, and needs no Mesos."""
 
 import subprocess
 from pathlib import Path

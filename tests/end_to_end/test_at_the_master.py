@@ -1,4 +1,4 @@
-"""What a real master, its operators and its other tenants do to a scheduler."""
+"""The scheduler works with a real Mesos master's users, principals and ACLs."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def principals(master: str) -> list[str]:
     return [f.get("principal", "") for f in json.loads(get(master, "/state")[1])["frameworks"]]
 
 
-def test_the_account_can_be_corrected(tmp_path: Path) -> None:
-    """Mesos never changes the framework's, so each launch names one."""
+def test_a_wrong_mesos_user_can_be_corrected_by_a_restart(tmp_path: Path) -> None:
+    """Mesos never changes a framework's user, so each launch names the user itself."""
     with mesos(tmp_path) as real, on(tmp_path, real.master.address) as here:
         first = here.scheduler("-mesos-user=nosuch")
         until(lambda: "-mesos-user must name an account" in first.stats()["why"], "it is said")
@@ -34,9 +34,12 @@ def test_the_account_can_be_corrected(tmp_path: Path) -> None:
         healthy(here.scheduler(f"-mesos-user={getpass.getuser()}"))
 
 
-def test_a_principal_for_a_running_cluster(tmp_path: Path) -> None:
-    """Mesos refuses it.  The cluster is healed without, until the masters are restarted while the
-    agents are away: then it counts, masters may demand it, and no member has noticed."""
+def test_a_running_cluster_gets_a_principal_without_restarting_members(tmp_path: Path) -> None:
+    """Mesos rejects the new principal, so the scheduler continues without it.
+
+    It takes effect once the master restarts while the agents are down, and the master may then
+    require it.
+    """
     credentials, secret = tmp_path / "credentials.json", tmp_path / "secret"
     known = [{"principal": "etcd", "secret": "hush"}]
     credentials.write_text(json.dumps({"credentials": known}))
@@ -71,8 +74,7 @@ def test_a_principal_for_a_running_cluster(tmp_path: Path) -> None:
 
 
 def only_what_the_manual_names() -> str:
-    """ACLs that give `etcd` what a scheduler needs, `shop` what an application does, and nobody
-    anything else."""
+    """Return ACLs that allow only what the scheduler (`etcd`) and an application (`shop`) need."""
     anything, role = {"type": "ANY"}, {"values": ["infra/etcd"]}
     scheduler = {
         "register_frameworks": {"roles": role},
@@ -94,9 +96,11 @@ def only_what_the_manual_names() -> str:
     return json.dumps({"permissive": False, **acls})
 
 
-def test_a_master_that_allows_only_what_the_manual_names(tmp_path: Path) -> None:
-    """A cluster with a volume starts, is found by a program, and ends without leaving it.  The
-    program is told what to give in its own terms."""
+def test_the_documented_acls_suffice_to_start_discover_and_uninstall(tmp_path: Path) -> None:
+    """The uninstall also destroys the volume.
+
+    Discovery without credentials fails with an error that names the Python argument to set.
+    """
     credentials, secret = tmp_path / "credentials", tmp_path / "secret"
     known = [{"principal": name, "secret": "hush"} for name in ("etcd", "shop")]
     credentials.write_text(json.dumps({"credentials": known}))

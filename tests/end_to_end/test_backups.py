@@ -1,4 +1,4 @@
-"""Backups of a real cluster by the built executables: taken, listed, tried out, refused, secret."""
+"""The built executables take, list and verify backups of a real cluster, and leak no secrets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PLANTED = ("planted-http-secret", "planted-upload-secret")
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[FileServer]:
-    """An HTTP target that requires the tokens in `tmp_path`/credentials."""
+    """Run an HTTP backup target that requires the tokens in `tmp_path`/credentials."""
     (tmp_path / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
     with file_server(tmp_path / "server") as started:
         yield started
@@ -32,18 +32,18 @@ def target_flags(folder: Path, server: FileServer) -> tuple[str, ...]:
 
 
 def at_target(here: Cluster, server: FileServer) -> tuple[str, ...]:
-    """The flags with which etcd-mesos-ctl reads the backups without a scheduler."""
+    """Return the flags with which etcd-mesos-ctl reads the backups without a scheduler."""
     return *target_flags(here.folder, server), f"-cluster-name={here.name}"
 
 
 def manifests(server: FileServer) -> list[dict[str, Any]]:
-    """Of the complete backups, oldest first."""
+    """Return the manifests of the complete backups, oldest first."""
     files = [json.loads(path.read_text()) for path in server.folder.glob("*-e*[0-9].json")]
     return sorted(files, key=lambda manifest: manifest["taken_at"])
 
 
 def write_keys(here: Cluster, count: int) -> None:
-    """Returns when every member has applied them, so that they are in any snapshot."""
+    """Write keys, and wait until every member has applied them, so that any snapshot has them."""
     for n in range(count):
         here.etcdctl("put", f"key-{n}", "value")
     for name in here.urls:
@@ -51,22 +51,26 @@ def write_keys(here: Cluster, count: int) -> None:
 
 
 @on_each_etcd
-def test_a_life_with_backups(version: str, tmp_path: Path, server: FileServer) -> None:
-    """The first is taken at once, the next when asked; both are good by every measure; a target
-    that refuses is told and keeps nothing else from being done; no secret shows anywhere."""
+def test_backups_are_taken_verified_and_reported_without_leaking_secrets(
+    version: str, tmp_path: Path, server: FileServer
+) -> None:
+    """The first backup is automatic, and the second is requested.
+
+    A rejected upload is reported, and the cluster stays healthy.
+    """
     with local_cluster(tmp_path, *target_flags(tmp_path, server), version=version) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
         write_keys(here, 7)
         asked = here.ctl("backup", "now", "-wait")
         assert asked.endswith(" at revision 8\n")
         assert here.backups()["count"] == 2
-        _tried_out(here, server)
-        _refused(here, server)
-        _told(here)
-        _nothing_secret(here)
+        _check_list_fetch_and_verify(here, server)
+        _check_rejected_upload(here, server)
+        _check_events_and_metrics(here)
+        _check_no_secret_leaks(here)
 
 
-def _tried_out(here: Cluster, server: FileServer) -> None:
+def _check_list_fetch_and_verify(here: Cluster, server: FileServer) -> None:
     newest = here.backups()["newest"]
     listed = here.ctl("backup", "list")
     assert newest["name"] in listed
@@ -88,8 +92,8 @@ def _tried_out(here: Cluster, server: FileServer) -> None:
     assert "is good: 7 keys at revision 8" in tried
 
 
-def _told(here: Cluster) -> None:
-    """In /events and /metrics."""
+def _check_events_and_metrics(here: Cluster) -> None:
+    """Assert that three backups and one rejected upload are reported."""
     events = json.loads(get(here.scheduler.admin, "/events")[1])
     told = [one["text"] for one in events if one["kind"] == "backup"]
     assert sum("is complete" in text for text in told) == 3, events
@@ -99,7 +103,7 @@ def _told(here: Cluster) -> None:
     assert 'etcd_mesos_findings{name="backup"} 0.0' in metrics
 
 
-def _refused(here: Cluster, server: FileServer) -> None:
+def _check_rejected_upload(here: Cluster, server: FileServer) -> None:
     server.faults.refuse = 507
     asked = here.ctl("backup", "now", "-wait", status=1)
     assert "rejected the upload with 507" in asked
@@ -117,8 +121,8 @@ def _refused(here: Cluster, server: FileServer) -> None:
     assert sum(name.endswith(".json") and not name.endswith("index.json") for name in files) == 3
 
 
-def _nothing_secret(here: Cluster) -> None:
-    """Not in what any process is told or says, and not in what Mesos shows."""
+def _check_no_secret_leaks(here: Cluster) -> None:
+    """Assert that no command line, log, admin page or Mesos state contains a secret."""
     shown = {
         "master's state": get(here.stand.master, "/state")[1],
         "argument lists": "\n".join(processes_below(Path("/"))),
@@ -137,34 +141,37 @@ def _nothing_secret(here: Cluster) -> None:
     assert json.loads(shown["/backups"])["backups"]
 
 
-def test_whoever_dies_on_the_way_leaves_no_half_backup(tmp_path: Path, server: FileServer) -> None:
-    """The executor is killed while a backup is under way: nothing half is
-    listed, the one before stays, and the next one counts."""
+def test_killing_the_executor_during_a_backup_lists_no_partial_backup(
+    tmp_path: Path, server: FileServer
+) -> None:
+    """The previous backup is kept, and the next backup succeeds."""
     with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
-        [first] = _names(here, server)
+        [first] = _backup_names(here, server)
         server.faults.stall_after = 0
-        _begin(here)
+        _start_backup(here)
         member = here.backups()["under_way"]["member"]
         destroy(tmp_path, member)
         until(lambda: here.backups()["failures_in_a_row"], "the failure")
         server.faults.free.set()
-        assert _names(here, server) == [first]
+        assert _backup_names(here, server) == [first]
         server.faults.stall_after = -1
         until(lambda: here.stats()["phase"] == "healthy", "health again")
         here.ctl("backup", "now")
         until(lambda: here.backups()["count"] > 1, "the next backup")
-        assert _names(here, server)[-1] == first
-        for name in _names(here, server):
+        assert _backup_names(here, server)[-1] == first
+        for name in _backup_names(here, server):
             assert f"{name}.db" in server.stored()
 
 
 @pytest.mark.long
-def test_what_a_reseed_grows_from_is_backed_up_and_what_has_grown(
+def test_a_reseed_backs_up_both_the_survivor_and_the_new_cluster(
     tmp_path: Path, server: FileServer
 ) -> None:
-    """Two of three die: the survivor's snapshot is sent from its sandbox, and told from those that
-    a quorum stood behind; the new cluster has a backup of its own at once."""
+    """The survivor's snapshot is uploaded from its sandbox.
+
+    Its manifest distinguishes it from backups that were taken with a quorum.
+    """
     with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
         write_keys(here, 7)
@@ -184,42 +191,46 @@ def test_what_a_reseed_grows_from_is_backed_up_and_what_has_grown(
 
 @pytest.mark.long
 @pytest.mark.parametrize("stage", ["sending", "counting"])
-def test_the_scheduler_is_killed_on_the_way(stage: str, tmp_path: Path, server: FileServer) -> None:
-    """While the executor sends, or while the target's copy is read back: nothing half is listed,
-    the backup before stays, and the next scheduler's counts, beside what was left."""
+def test_killing_the_scheduler_during_a_backup_lists_no_partial_backup(
+    stage: str, tmp_path: Path, server: FileServer
+) -> None:
+    """The scheduler is killed during the upload or its verification.
+
+    The previous backup is kept, and the next scheduler's backup succeeds despite any leftover file.
+    """
     with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
-        [first] = _names(here, server)
+        [first] = _backup_names(here, server)
         if stage == "sending":
             server.faults.stall_after = 0
         else:
             server.faults.stall_reading = True
-        _begin(here, stage)
+        _start_backup(here, stage)
         here.scheduler.kill()
-        assert _names(here, server) == [first]
+        assert _backup_names(here, server) == [first]
         server.faults.heal()
         here.start()
         here.ctl("backup", "now")
         until(lambda: here.backups()["count"] == 2, "the next backup")
         assert here.backups()["failures_in_a_row"] == 0
-        newest, before = _names(here, server)
+        newest, before = _backup_names(here, server)
         assert before == first
         stored = server.stored()
         assert {f"{name}.{kind}" for name in (newest, first) for kind in ("db", "json")} <= {
             *stored
         }
-        # All of the one that was read back lay there already: too young to be tidied away.
+        # A snapshot that was being verified is fully uploaded, and too recent to be cleaned up.
         left = {name for name in stored if name.endswith(".db")} - {f"{newest}.db", f"{first}.db"}
         assert len(left) == (1 if stage == "counting" else 0)
 
 
-def _begin(here: Cluster, stage: str = "sending") -> None:
+def _start_backup(here: Cluster, stage: str = "sending") -> None:
     """Request a backup, and wait until it is in that stage."""
     here.ctl("backup", "now")
     until(lambda: (here.backups()["under_way"] or {}).get("stage") == stage, stage)
 
 
-def _names(here: Cluster, server: FileServer) -> list[str]:
-    """What counts by the target's own word, newest first."""
+def _backup_names(here: Cluster, server: FileServer) -> list[str]:
+    """Return the names of the complete backups, read directly from the target, newest first."""
     listed = json.loads(here.ctl("backup", "list", *at_target(here, server), "-output=json"))
     return [one["name"] for one in listed["backups"]]

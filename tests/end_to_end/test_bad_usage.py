@@ -1,4 +1,4 @@
-"""Bad input: one clear line each, exit status 2, nothing left running."""
+"""Bad input gives a one-line error and exit status 2, and leaves no process running."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def good_flags() -> dict[str, str]:
 
 
 def refused(program: str, *arguments: str) -> str:
-    """The one line that `program` prints before it ends with status 2."""
+    """Run `program`, assert that it exits with status 2, and return its one-line error."""
     daemon = Daemon(program, *arguments)
     try:
         said = daemon.read_to_the_end()
@@ -65,8 +65,9 @@ def refused(program: str, *arguments: str) -> str:
         ("mesos-authentication-secret-file", "/nonexistent", "secret-file"),
     ],
 )
-def test_a_bad_flag_ends_the_scheduler_with_one_line(flag: str, value: str, says: str) -> None:
-    """The line names what was wrong."""
+def test_the_scheduler_exits_with_one_line_that_names_a_bad_flag(
+    flag: str, value: str, says: str
+) -> None:
     flags = {**good_flags(), flag: value}
     line = refused("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
     assert line.startswith("etcd-mesos-scheduler: ")
@@ -74,8 +75,7 @@ def test_a_bad_flag_ends_the_scheduler_with_one_line(flag: str, value: str, says
 
 
 @pytest.mark.parametrize("flag", ["admin-port", "artifact-port"])
-def test_a_port_in_use_ends_the_scheduler_with_one_line(flag: str) -> None:
-    """The line names the port."""
+def test_the_scheduler_exits_with_one_line_that_names_a_port_in_use(flag: str) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -85,8 +85,7 @@ def test_a_port_in_use_ends_the_scheduler_with_one_line(flag: str) -> None:
     assert str(port) in line
 
 
-def test_a_port_in_use_ends_the_local_command_with_one_line(tmp_path: Path) -> None:
-    """Nothing of it is left running."""
+def test_local_reports_a_port_in_use_and_leaves_no_process_running(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -110,27 +109,25 @@ def test_a_port_in_use_ends_the_local_command_with_one_line(tmp_path: Path) -> N
         ),
     ],
 )
-def test_a_mesos_that_cannot_be_had_is_bad_usage(flags: list[str], says: str) -> None:
-    """What was asked for is not quietly replaced."""
+def test_requesting_an_unavailable_mesos_is_bad_usage(flags: list[str], says: str) -> None:
+    """The program does not silently fall back to another Mesos."""
     assert says in refused("etcd-mesos-local", "-mesos-only", *flags)
 
 
-def test_a_folder_that_is_not_ours_is_not_emptied(tmp_path: Path) -> None:
-    """-work-dir of something else is refused, and left as it is."""
+def test_a_work_dir_with_unrelated_files_is_rejected_and_not_emptied(tmp_path: Path) -> None:
     (tmp_path / "precious").touch()
     line = refused("etcd-mesos-local", "-mesos-only", f"-work-dir={tmp_path}")
     assert str(tmp_path) in line
     assert (tmp_path / "precious").exists()
 
 
-def test_a_folder_that_cannot_be_made_is_a_bad_flag() -> None:
+def test_a_work_dir_that_cannot_be_created_is_bad_usage() -> None:
     """The line names the flag."""
     line = refused("etcd-mesos-local", "-mesos-only", "-work-dir=/dev/null/x")
     assert line.startswith("etcd-mesos-local: -work-dir=/dev/null/x: ")
 
 
-def test_the_executor_started_by_hand_says_where_it_belongs() -> None:
-    """Outside Mesos it cannot do anything."""
+def test_the_executor_outside_mesos_names_the_missing_variables() -> None:
     assert "MESOS_" in refused("etcd-mesos-executor")
 
 
@@ -145,8 +142,9 @@ def test_the_executor_started_by_hand_says_where_it_belongs() -> None:
         ("listen-client-urls", "http://127.0.0.1", "must be http://host:port"),
     ],
 )
-def test_a_bad_flag_ends_the_proxy_with_one_line(flag: str, value: str, says: str) -> None:
-    """The line names what was wrong."""
+def test_the_proxy_exits_with_one_line_that_names_a_bad_flag(
+    flag: str, value: str, says: str
+) -> None:
     flags = {
         "master": "127.0.0.1:1",
         "etcd-bin": str(binary(VERSION)),

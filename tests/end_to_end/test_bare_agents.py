@@ -1,6 +1,6 @@
-"""Agents need nothing but Mesos: neither a Python nor a C library.
+"""Agents need only Mesos, and neither Python nor a C library.
 
-Their tasks have a root of their own: a bare Debian 11, or busybox alone.
+Their tasks run in a separate root file system: a bare Debian 11, or only busybox.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ pytestmark = [
 
 
 def bare(kept: Path, folder: Path) -> dict[str, str]:
-    """The flags of an agent whose tasks find nothing but what is in a root like the one `kept`."""
+    """Copy the root file system `kept` to `folder`.  Return agent flags that run tasks in it."""
 
     def linked(source: str, target: str) -> None:
         try:
@@ -45,7 +45,7 @@ def bare(kept: Path, folder: Path) -> dict[str, str]:
 
 
 def survives_loss(here: Cluster, count: int) -> None:
-    """Destroy so many members, and wait until others have taken their place."""
+    """Destroy `count` members, wait for their replacements, and assert that the key survived."""
     lost = list(here.members())[:count]
     here.destroy(*lost)
     here.healthy(without=lost)
@@ -54,8 +54,8 @@ def survives_loss(here: Cluster, count: int) -> None:
 
 @pytest.mark.parametrize("kind", ["debian-11", "busybox"])
 @pytest.mark.parametrize("program", ["scheduler", "proxy", "ctl"])
-def test_programs_run_there(roots, tmp_path, kind, program):
-    """Schedulers and proxies may stand on hosts as old."""
+def test_programs_start_in_a_bare_root_file_system(roots, tmp_path, kind, program):
+    """Schedulers and proxies may run on hosts that are as old as the agents."""
     root = tmp_path / "root"
     bare(roots / kind, root)
     shutil.copy(BIN / f"etcd-mesos-{program}", root)
@@ -65,8 +65,11 @@ def test_programs_run_there(roots, tmp_path, kind, program):
     assert said.startswith(f"usage: etcd-mesos-{program}")
 
 
-def test_a_cluster_lives_where_there_is_no_python(roots, seen, tmp_path):
-    """With TLS: a member is lost, the scheduler, a majority; then all, and a backup is restored."""
+def test_a_cluster_heals_reseeds_and_restores_on_agents_without_python(roots, seen, tmp_path):
+    """The cluster uses TLS.
+
+    It loses one member, the scheduler, a majority, and then all members.
+    """
     (tmp_path / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
     kinds = ("debian-11", "busybox", "debian-11", "busybox")
     agents = {n: bare(roots / kind, tmp_path / f"root{n}") for n, kind in enumerate(kinds)}
@@ -84,7 +87,7 @@ def test_a_cluster_lives_where_there_is_no_python(roots, seen, tmp_path):
             assert os.readlink(f"/proc/{here.executor(name)}/root").startswith(f"{tmp_path}/root")
         here.etcdctl("put", "key", "kept")
         survives_loss(here, 1)
-        # As an app of Marathon it has a sandbox, too, and so a Python of its own.
+        # As a Marathon app, the scheduler has a sandbox too, and therefore its own Python.
         (tmp_path / "app").mkdir()
         here.start(prefix=("env", f"MESOS_SANDBOX={tmp_path}/app"))
         survives_loss(here, 2)
@@ -96,12 +99,14 @@ def test_a_cluster_lives_where_there_is_no_python(roots, seen, tmp_path):
         assert here.value("key") == "kept"
 
 
-def test_an_image_of_its_own_hides_the_data(roots, seen, tmp_path):
-    """After a power cut status names the sandboxes, to copy from.  Once the agents start executors
-    without an image, the cluster goes on from them."""
+def test_status_names_the_sandboxes_that_an_agents_image_hides(roots, seen, tmp_path):
+    """After a power cut, the operator can copy the data from those sandboxes.
+
+    Once the agents start executors without an image, the members restart with that data.
+    """
     images = {n: bare(roots / "busybox", tmp_path / f"image{n}") for n in range(3)}
     for flags in images.values():
-        del flags["work_dir"]  # which no container sees
+        del flags["work_dir"]  # the default work_dir is invisible in the containers
     with (
         real_mesos.mesos(tmp_path / "mesos", of_agent=images, master=REMEMBERS) as mesos,
         on(tmp_path, mesos.master.address) as here,
@@ -125,7 +130,7 @@ def test_an_image_of_its_own_hides_the_data(roots, seen, tmp_path):
             assert f"{name} on {member['hostname']} in {sandbox}" in why
 
         scheduler.kill()
-        scheduler = here.scheduler()  # which gives members more than 5 s to return
+        scheduler = here.scheduler()  # the default timeout gives members more than 5 s
         for agent in mesos.agents:
             agent.kill()
             del agent.flags["executor_environment_variables"]

@@ -1,4 +1,4 @@
-"""Every program of bench/ still measures something: each one's shortest run."""
+"""Every program in bench/ prints figures when it runs with its smallest settings."""
 
 import subprocess
 import sys
@@ -52,7 +52,7 @@ LONG = {
     "sizing",
     "tls",
 }
-"""The others, `start` with a cluster among them, are run every time."""
+"""The benchmarks that are marked `long`.  Of the others, `start` runs a real cluster."""
 
 
 @pytest.mark.parametrize(

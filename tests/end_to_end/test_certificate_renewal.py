@@ -19,7 +19,7 @@ from tests.support.real_etcd import PATIENCE
 from tests.support.waiting import LIMIT
 
 SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
-"""What a takeover may take comes on top: they are good for 140 s, and renewed after 47."""
+"""Flags for certificates that last 140 s, including takeover time, and are renewed after 47 s."""
 
 
 @pytest.mark.parametrize(
@@ -27,8 +27,10 @@ SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
     [1, pytest.param(13, marks=[pytest.mark.long, pytest.mark.timeout(900)])],
 )
 def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> None:
-    """Of all members, for clients and for peers, without a restart and without an error.  That
-    cannot renew the CA certificate that they have loaded, so the next scheduler warns about it."""
+    """All members renew their client and peer certificates without a restart or a failed write.
+
+    That does not reload their CA certificate, so the next scheduler warns about its expiry.
+    """
     ca = Ca("root")
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + DAY))
     with cluster(tmp_path, *SHORTEST, tls=tls) as here:
@@ -108,6 +110,6 @@ def test_only_the_operator_restarts_an_expired_member_with_plain_clients(tmp_pat
 
 
 def _serial(place: tuple[str, int]) -> int:
-    """Of the certificate that is shown there."""
+    """Return the serial number of the certificate that is served at (host, port)."""
     pem = ssl.get_server_certificate(place, timeout=LIMIT)
     return x509.load_pem_x509_certificate(pem.encode()).serial_number

@@ -1,7 +1,7 @@
-"""The change log of a cluster with TLS and users, under 200 writes a second.
+"""The change log restores a cluster with TLS and users that takes 200 writes a second.
 
-Restores are compared with what the source cluster said at the time, and with what the clients were
-told.
+Restores are compared with the source cluster at the same revision, and with the acknowledged
+writes.
 """
 
 from __future__ import annotations
@@ -60,8 +60,10 @@ def users_of(client: Any) -> set[str]:
 
 
 def check_leases(client: Any, state: State, writer: Writer) -> None:
-    """Each lease exists with its TTL.  That is unknown if the lease was revoked before a scheduler
-    asked, and for a few more if the leader was too slow."""
+    """Assert that each lease exists with its original TTL or with UNKNOWN_TTL.
+
+    The TTL is unknown if the lease was revoked before a scheduler read it, or the leader was slow.
+    """
     leases = {one.lease for one in state.entries if one.lease}
     ttls = {lease: client.get_lease_info(lease).grantedTTL for lease in leases}
     unknown = {lease for lease, ttl in ttls.items() if ttl != writer.workload.ttls[lease]}
@@ -72,7 +74,7 @@ def check_leases(client: Any, state: State, writer: Writer) -> None:
 
 @contextmanager
 def logged_cluster(folder: Path, version: str, key: Key | None) -> Iterator[Cluster]:
-    """Three members with TLS, users and a change log, which `key` encrypts."""
+    """Start three members with TLS, users and a change log, which `key` encrypts."""
     flags = [
         *("-probe-interval-seconds=2", "-probe-timeout-seconds=5", CHEAP_LOGINS, user_flag(folder)),
         f"-backup-url=file://{folder}/backups",
@@ -87,7 +89,7 @@ def logged_cluster(folder: Path, version: str, key: Key | None) -> Iterator[Clus
 
 
 def stored(here: Cluster, revision: int) -> str:
-    """The backup that the log follows, once the present cluster is restorable to `revision`."""
+    """Wait until the change log has `revision` of this cluster.  Return its base backup's name."""
 
     def following() -> str:
         said = here.stats()
@@ -101,7 +103,7 @@ def stored(here: Cluster, revision: int) -> str:
 
 
 def backup_with(here: Cluster, users: Users) -> str:
-    """The backup that the log follows, once it is one with these users."""
+    """Wait until the change log's base backup has `users`, and return its name."""
 
     def found() -> str:
         name = stored(here, 1)
@@ -128,7 +130,7 @@ def move_leader(here: Cluster) -> None:
 
 @contextmanager
 def restored_copy(here: Cluster, at: str) -> Iterator[Any]:
-    """A client of a separate etcd, which etcd's own tool has restored from that moment."""
+    """Fetch the state at `at`, restore it with etcdctl into a separate etcd, and yield a client."""
     folder = here.folder / "fetched"
     with etcd_cluster(here.version, 0, folder) as etcd:
         member, file = EtcdProcess(here.version, "m", folder), folder / "snapshot.db"
@@ -158,20 +160,24 @@ def revision_of(client: Any) -> int:
     [("3.5.30", Key.new()), ("3.4.23", None)],
     ids=["3.5.30-encrypted", "3.4.23"],
 )
-def test_every_moment_is_restored_exactly(tmp_path: Path, version: str, key: Key | None) -> None:
+def test_point_in_time_restores_match_the_source_cluster_exactly(
+    tmp_path: Path, version: str, key: Key | None
+) -> None:
     with logged_cluster(tmp_path, version, key) as here:
         with load(here, name="first") as writer:
-            moments = _eventful_time(here, writer)
+            moments = _create_restore_points(here, writer)
         states = [_check_fetch(here, writer, *moment) for moment in moments]
-        _go_back(here, writer, states[1])
-        _lose_everything(here, states[1])
+        _check_restore_to(here, writer, states[1])
+        _check_restore_after_total_loss(here, states[1])
         files = (tmp_path / "backups").rglob("*.seg")
         assert any(PREFIX.encode() in one.read_bytes() for one in files) == (key is None)
 
 
-def _eventful_time(here: Cluster, writer: Writer) -> list[tuple[str, range, set[str]]]:
-    """Three moments: for each the -at, the revisions that it may mean, and the users.  They lie
-    before a change of users, after a change of the leader, and between two schedulers."""
+def _create_restore_points(here: Cluster, writer: Writer) -> list[tuple[str, range, set[str]]]:
+    """Return three restore points, each as (-at value, possible revisions, users).
+
+    They lie before a user is added, after a leader change, and after a scheduler restart.
+    """
     first = writer.wait_for(200).revision
     with here.client() as client:
         writer.wait_for(400)
@@ -210,8 +216,11 @@ def _check_fetch(
     return state
 
 
-def _go_back(here: Cluster, writer: Writer, state: State) -> None:
-    """The tool of 3.4.23 cannot raise revisions, so only a lost cluster is restored with it."""
+def _check_restore_to(here: Cluster, writer: Writer, state: State) -> None:
+    """Restore the cluster to `state`, and check its keys, leases and users.
+
+    etcd 3.4.23 cannot bump revisions, so it can restore only a lost cluster.
+    """
     raises_revisions = here.version != "3.4.23"
     if not raises_revisions:
         here.lose()
@@ -221,7 +230,7 @@ def _go_back(here: Cluster, writer: Writer, state: State) -> None:
     with here.client() as client:
         found = state_of(client, 0)
         assert found.entries == state.entries
-        if not raises_revisions:  # which compacts the history, and so changes the hash
+        if not raises_revisions:  # a bump compacts the history, which changes the hash
             assert found.hash == state.hash
         check_leases(client, state, writer)
         assert users_of(client) == {"root", "shop"}
@@ -229,8 +238,8 @@ def _go_back(here: Cluster, writer: Writer, state: State) -> None:
         assert writer.missing(client) == later
 
 
-def _lose_everything(here: Cluster, kept: State) -> None:
-    """The log of the restored cluster is all that is left, of more writes than may be lost."""
+def _check_restore_after_total_loss(here: Cluster, kept: State) -> None:
+    """Destroy all members, and assert that a restore loses at most INTERVAL seconds of writes."""
     base = stored(here, 1)
     with load(here, name="second") as writer:
         began = writer.wait_for(1).at

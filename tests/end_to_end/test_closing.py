@@ -40,7 +40,7 @@ def new_site(here: Stand, name: str, *flags: str, **options: Any) -> Cluster:
 
 
 def contents(site: Cluster) -> tuple[int, dict[bytes, tuple[Any, ...]]]:
-    """Its revision, and all that it has of each key."""
+    """Return the cluster's revision, and each key's value, revision, version and lease."""
     with site.client() as client:
         found = client.get_all_response()
     about = {x.key: (x.value, x.mod_revision, x.version, x.lease) for x in found.kvs}
@@ -54,7 +54,7 @@ def window(site: Cluster) -> dict[str, Any]:
 
 @contextmanager
 def expiring_leases(site: Cluster) -> Iterator[None]:
-    """Keys are put with the shortest lease, so that some are always about to expire."""
+    """Keep writing keys with the shortest lease, so that some are always about to expire."""
     done = threading.Event()
 
     def put(client: Any) -> None:
@@ -89,7 +89,7 @@ def metrics_when(site: Cluster, verdict: str) -> str:
 
 
 def restored(here: Stand, name: str, old: Cluster, closed: dict[str, Any]) -> Cluster:
-    """A new site that has the old one's keys, says so, and takes writes."""
+    """Restore `old` at a new site, which must report no lost writes and accept new writes."""
     source = f"-restore-from={closed['restore_from']}"
     new = new_site(here, name, source, size=1, version=old.version)
     new.user = old.user

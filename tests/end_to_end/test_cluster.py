@@ -1,4 +1,4 @@
-"""A cluster by one command: it comes up, serves, and leaves nothing."""
+"""One command starts a cluster that serves clients and leaves nothing running when it stops."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.support.real_etcd import binary
 
 
 def pasted(line: str) -> str:
-    """What comes of a line that is pasted into a terminal that is somewhere else."""
+    """Run `line` in a shell in another folder, as if it were pasted, and return its output."""
     done = subprocess.run(
         ["sh", "-c", line], cwd="/", capture_output=True, text=True, timeout=60, check=True
     )
@@ -36,10 +36,10 @@ def pasted(line: str) -> str:
     ("size", "version", "mesos"),
     [(3, VERSION, "embedded"), (5, OLD, PRESENT_MESOS)],
 )
-def test_a_gang_becomes_a_healthy_cluster(
+def test_one_command_starts_a_healthy_cluster_and_ctrl_c_stops_it(
     tmp_path: Path, size: int, version: str, mesos: str
 ) -> None:
-    """All members serve on agents of their own, and Ctrl-C leaves no process and no port."""
+    """Each member runs on its own agent, and Ctrl-C leaves no process and no open port."""
     with local_cluster(tmp_path, size=size, version=version, mesos=mesos) as here:
         daemon, admin = here.scheduler.daemon, here.scheduler.admin
         assert f"client endpoints: {','.join(here.urls.values())}" in daemon.lines
@@ -62,8 +62,8 @@ def test_a_gang_becomes_a_healthy_cluster(
             assert not is_listening(host, int(port))
 
 
-def test_the_daemons_started_one_by_one_work_the_same_way(tmp_path: Path) -> None:
-    """The seed's own invocation, against a Mesos that runs on its own."""
+def test_a_scheduler_started_by_hand_builds_a_cluster_that_outlives_it(tmp_path: Path) -> None:
+    """The scheduler runs against a separately started Mesos."""
     etcd = binary("3.5.30")
     with local(tmp_path, "-mesos-only", "-agents=3") as mesos:
         master = mesos.wait_for("Mesos master: http://").split(" ")[0]
@@ -85,5 +85,5 @@ def test_the_daemons_started_one_by_one_work_the_same_way(tmp_path: Path) -> Non
             assert '"name":"etcd-mycluster"' in get(master, "/state")[1].replace(": ", ":")
         finally:
             assert scheduler.end(signal.SIGTERM) == 0
-        # The cluster goes on without its scheduler: the framework's failover time-out has begun.
+        # The cluster keeps running without its scheduler during the framework's failover timeout.
         assert etcd_process(tmp_path, "etcd-1")

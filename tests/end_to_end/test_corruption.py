@@ -1,4 +1,4 @@
-"""Bytes change on a member's disk, in a real cluster."""
+"""A real cluster detects and handles corrupted bytes in a member's database."""
 
 import json
 
@@ -21,7 +21,7 @@ def database_of(folder, name):
 
 
 def drill_of(here, name=""):
-    """The last drill, once it is that of this backup."""
+    """Wait for a restore drill of the backup `name`, or of any backup, and return its result."""
 
     def drilled():
         last = here.backups()["last_drill"]
@@ -79,7 +79,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         break_entry(database_of(tmp_path, "etcd-1"), b"key-7")
         bad = here.back_up()
 
-        # No drill has tried it, and the cluster is not stopped for it.
+        # No drill has tested the bad backup, but the restore fails without stopping the cluster.
         cluster_id = here.stats()["cluster_id"]
         refused = here.ctl("restore", "-over-living", "-wait", status=1)
         assert f"{bad} does not restore: " in refused

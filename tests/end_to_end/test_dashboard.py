@@ -20,7 +20,7 @@ SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
 
 
 @needs_browser
-def test_whoever_looks_at_a_standby_sees_the_cluster_also_when_it_takes_over(tmp_path):
+def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
     """When the active scheduler is killed, the page keeps working and offers commands."""
     record = f"-zk-framework-persist={shared(1).url('/dashboard')}"
     flags = (record, OF_SESSION)
@@ -95,8 +95,7 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
 
 
 @pytest.mark.parametrize("way", ["renamed", "written over"])
-def test_an_upgrade_takes_nothing_from_a_scheduler_that_runs_on(tmp_path, way):
-    """A running scheduler still serves its files after its executable is replaced."""
+def test_the_dashboard_is_still_served_after_the_executable_is_replaced(tmp_path, way):
     installed, other = tmp_path / "etcd-mesos-scheduler", BIN / "etcd-mesos-proxy"
     shutil.copy(BIN / "etcd-mesos-scheduler", installed)
     with schedulers.on(tmp_path, f"127.0.0.1:{free_port()}") as here:

@@ -1,4 +1,4 @@
-"""Accidents that lose no disk lose no data: executors keep their tasks, on a real Mesos."""
+"""Failures that leave the disk intact lose no data, because executors keep their tasks running."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.small_disk import fill, small_disk
 pytestmark = needed
 
 COLLECTS_AT_ONCE = {"gc_delay": "1secs", "disk_watch_interval": "1secs"}
-"""As an agent whose disk is more than 90 % full."""
+"""Flags with which an agent deletes old sandboxes at once, as if its disk were over 90 % full."""
 PREFIX = "orders/"
 WRITTEN = {f"{PREFIX}{number}": "paid" for number in range(20)}
 
@@ -82,7 +82,7 @@ def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
 
 @contextmanager
 def half_replayed_peer(peer_url: str, cluster_id: str) -> Iterator[None]:
-    """Answers at that URL as an etcd does whose log has not yet added the other members."""
+    """Serve `peer_url` like an etcd whose log replay has not yet added the other members."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -105,7 +105,7 @@ def half_replayed_peer(peer_url: str, cluster_id: str) -> Iterator[None]:
             server.shutdown()
 
 
-def test_a_peer_that_replays_its_log_proves_no_removal(tmp_path: Path) -> None:
+def test_members_restart_although_a_replaying_peer_does_not_list_them(tmp_path: Path) -> None:
     """Two etcds crash while the third does not list them.  Both restart in their tasks, with the
     writes that the third has missed."""
     with (

@@ -1,4 +1,5 @@
-"""What operators do to a living cluster, while a client writes through the proxy all the time."""
+"""Operators resize, roll out and drain a running cluster while a client writes through the
+proxy."""
 
 from __future__ import annotations
 
@@ -52,9 +53,8 @@ def test_planned_removals_and_a_defragmentation_fail_no_write(tmp_path: Path) ->
 
 
 @pytest.mark.long
-def test_members_come_and_go_while_a_client_writes(tmp_path: Path) -> None:
-    """Five members instead of three, a leader that is replaced, three again; and a scheduler with
-    the old -cluster-size that takes over changes nothing."""
+def test_resizing_and_replacing_the_leader_lose_no_write(tmp_path: Path) -> None:
+    """A new scheduler with the old -cluster-size does not undo the resize."""
     given = token_flag(tmp_path)
     with stand(tmp_path, "-agents=6") as here:
         first = here.scheduler(given, "-cluster-size=3")
@@ -76,9 +76,8 @@ def test_members_come_and_go_while_a_client_writes(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_a_cluster_is_rolled_on_to_another_etcd(tmp_path: Path) -> None:
-    """And to other options, by restarts on the members' own data, one after the other; not before
-    the operator says so.  That schedulers are killed at each step makes no difference."""
+def test_a_rollout_upgrades_etcd_in_place_despite_scheduler_kills(tmp_path: Path) -> None:
+    """Members restart with their data and the new options, but only after `rollout start`."""
     given = token_flag(tmp_path)
     with stand(tmp_path) as here:
         first = here.scheduler(given, f"-etcd-bin={binary(OLD)}")
@@ -101,10 +100,12 @@ def test_a_cluster_is_rolled_on_to_another_etcd(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
-    """The member that had the new etcd goes back to the old one, which is kept where agents fetch
-    it.  Then all get the new etcd, fewer cpus and another executor by restarts where they are, and
-    an agent that a new constraint excludes is left."""
+def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: Path) -> None:
+    """The upgraded member returns to the old etcd, which -artifact-dir has kept.
+
+    The second rollout changes etcd, the CPU limit and the executor in place, and moves a member off
+    an agent that a new constraint excludes.
+    """
     given = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
     with stand(tmp_path) as here:
         first = here.scheduler(*given, f"-etcd-bin={binary(OLD)}")
@@ -122,7 +123,7 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
             second = here.scheduler(*given)
             healthy(second)
             second.ctl("rollout", "start")
-            # The next one has its turn once all have been healthy for ten seconds.
+            # The next member restarts only after all members have been healthy for ten seconds.
             until(lambda: versions() == [OLD, OLD, VERSION], "one member has the new etcd")
             said = last_line(second.ctl("rollout", "undo", "-wait"))
             assert said == "all members have been rolled back"
@@ -151,7 +152,7 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
 @pytest.mark.long
 @real_mesos.needed
 def test_a_member_leaves_a_machine_before_its_maintenance(tmp_path: Path) -> None:
-    """Mesos hears that the machine may go down once another member serves elsewhere."""
+    """The scheduler accepts the maintenance once a replacement serves on another machine."""
     with stand(tmp_path, "-mesos=real") as here:
         scheduler = here.scheduler()
         moved = next(m for m in healthy(scheduler)["members"] if m["leader"])
@@ -170,9 +171,11 @@ def test_a_member_leaves_a_machine_before_its_maintenance(tmp_path: Path) -> Non
 
 
 @real_mesos.needed
-def test_a_member_serves_on_while_its_agent_is_drained(tmp_path: Path) -> None:
-    """DRAIN_AGENT ends a member, the leader even, only once another one serves elsewhere; so it
-    ends none while the scheduler is paused."""
+def test_a_member_on_a_draining_agent_serves_until_it_is_replaced(tmp_path: Path) -> None:
+    """This also holds for the leader.
+
+    While the scheduler is paused, DRAIN_AGENT stops no member.
+    """
     with stand(tmp_path, "-mesos=real") as here:
         scheduler = here.scheduler(token_flag(tmp_path))
         moved = next(m for m in healthy(scheduler)["members"] if m["leader"])
@@ -197,9 +200,8 @@ def test_a_member_serves_on_while_its_agent_is_drained(tmp_path: Path) -> None:
 
 @real_mesos.needed
 @pytest.mark.long
-def test_a_rollout_stops_by_itself(tmp_path: Path) -> None:
-    """The first member gets an etcd that does not start, and then its own again; the others keep
-    theirs."""
+def test_a_rollout_stops_when_the_new_etcd_does_not_start(tmp_path: Path) -> None:
+    """The first member returns to its previous etcd, and the other members are not changed."""
     given = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
     with stand(tmp_path, "-mesos=real") as here:
         first = here.scheduler(*given)

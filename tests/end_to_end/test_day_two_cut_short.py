@@ -1,5 +1,4 @@
-"""What operators order ends the same, and nobody misses a write, though schedulers are killed at
-every step."""
+"""Operations complete and lose no write, although the scheduler is killed at every step."""
 
 from __future__ import annotations
 
@@ -27,13 +26,13 @@ from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import until
 from tests.support import real_mesos
 
-# A dozen schedulers start in some of these stories, one after the other.
+# Some of these tests start a dozen schedulers, one after the other.
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
 @contextmanager
 def served(tmp_path: Path) -> Iterator[Cluster]:
-    """A cluster of three that a client writes to, on five agents of the real Mesos."""
+    """Start three members on five agents of Apache Mesos, and a client that writes to them."""
     with (
         cluster(tmp_path, mesos=("-mesos=real",)) as here,
         proxy(here.stand.master, VERSION, "-cluster-name=mycluster") as through,
@@ -59,14 +58,14 @@ def leader(here: Cluster) -> dict[str, Any]:
 
 
 def voters(record: Any) -> list[str]:
-    """Their names; none while others come or go."""
+    """Return the voters' names, or [] while any member is joining or leaving."""
     members = record["members"]
     settled = all(one["step"] == "voter" and not one["leaving"] for one in members)
     return [one["name"] for one in members] if settled else []
 
 
 @real_mesos.needed
-def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
+def test_a_resize_completes_despite_scheduler_kills(tmp_path: Path) -> None:
     with served(tmp_path) as here:
         here.ctl("resize", "5")
         assert len(final_members(here, lambda record: len(voters(record)) == 5)) == 5
@@ -74,7 +73,7 @@ def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_the_leader_is_replaced(tmp_path: Path) -> None:
+def test_the_leader_is_replaced_despite_scheduler_kills(tmp_path: Path) -> None:
     with served(tmp_path) as here:
         former = leader(here)["name"]
         here.ctl("replace", former)
@@ -83,7 +82,7 @@ def test_the_leader_is_replaced(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_an_agent_is_drained(tmp_path: Path) -> None:
+def test_an_agent_is_drained_despite_scheduler_kills(tmp_path: Path) -> None:
     with served(tmp_path) as here:
         agent = leader(here)["slaveID"]
         drain(here.stand.master, agent)
@@ -95,7 +94,7 @@ def test_an_agent_is_drained(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_a_machine_goes_down_for_maintenance(tmp_path: Path) -> None:
+def test_a_machine_is_freed_for_maintenance_despite_scheduler_kills(tmp_path: Path) -> None:
     with served(tmp_path) as here:
         moved = leader(here)
         machine = {"hostname": moved["hostname"], "ip": moved["host"]}
@@ -108,7 +107,7 @@ def test_a_machine_goes_down_for_maintenance(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_members_get_other_resources_and_other_places(tmp_path: Path) -> None:
+def test_new_resources_and_constraints_roll_out_despite_scheduler_kills(tmp_path: Path) -> None:
     with served(tmp_path) as here:
         barred = leader(here)["hostname"]
         add_flags(
@@ -124,7 +123,7 @@ def test_members_get_other_resources_and_other_places(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_a_rollout_is_undone(tmp_path: Path) -> None:
+def test_a_rollout_is_undone_despite_scheduler_kills(tmp_path: Path) -> None:
     with served(tmp_path) as here:
 
         def cpus() -> list[str]:
@@ -140,8 +139,7 @@ def test_a_rollout_is_undone(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_the_scheduler_is_paused_while_a_member_joins(tmp_path: Path) -> None:
-    """That one comes to its end, and no other begins before the pause is over."""
+def test_a_pause_lets_the_current_join_finish_and_starts_no_other(tmp_path: Path) -> None:
 
     def members() -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = here.stand.record()["members"]

@@ -22,8 +22,10 @@ QUOTA = 4_000_000
 
 
 def fill(version: str, endpoints: str, user: str) -> None:
-    """Write one key, of 1 MB, until etcd refuses it and has raised its alarm: a member that finds
-    no leader just then refuses without one."""
+    """Overwrite a key with 1 MB until etcd rejects the write and has raised the NOSPACE alarm.
+
+    A member that briefly has no leader rejects the write without raising the alarm.
+    """
     command = [str(binary(version, "etcdctl")), f"--endpoints={endpoints}", f"--user={user}"]
 
     def etcdctl(*words: str, given: str = "") -> subprocess.CompletedProcess[str]:
@@ -44,9 +46,13 @@ def fill(version: str, endpoints: str, user: str) -> None:
 
 
 @on_each_etcd
-def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
-    """Also where etcd has users; every member gives space back, the leader last, and none is
-    replaced.  Members compact by themselves."""
+def test_defrag_clears_nospace_so_that_clients_can_write_again(
+    version: str, tmp_path: Path
+) -> None:
+    """Authentication is on, and members compact automatically.
+
+    Every member frees space, the leader last, and none is restarted.
+    """
     with local_cluster(
         tmp_path,
         f"-agents={SIZE}",
@@ -69,7 +75,7 @@ def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
         assert get(admin, "/healthz")[0] == 500
 
         def last() -> str:
-            """A busy machine may elect another leader at any time."""
+            """Return the leader if the dry run puts it last, else "": the leader may change."""
             leader: str = here.stats()["leader"]
             said = here.ctl("defrag", "-dry-run")
             return leader if f"{leader} (the leader, so it comes last)" in said else ""
@@ -90,7 +96,9 @@ def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
 
 
 @on_each_etcd
-def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> None:
+def test_auto_defrag_reclaims_free_pages_before_the_quota_is_reached(
+    version: str, tmp_path: Path
+) -> None:
     """The warning comes first.  Once a compaction leaves free pages, -auto-defrag reclaims them.
     No write is refused, and the remaining history can still be read."""
     quota = 16 * 1024 * 1024
@@ -136,9 +144,8 @@ def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> N
 
 
 @pytest.mark.long
-def test_a_smaller_quota_stops_no_writes(tmp_path: Path) -> None:
-    """A member with less room than the database needs would raise NOSPACE for all: none is
-    launched until the scheduler may give it enough."""
+def test_no_member_is_launched_with_a_quota_below_the_database_size(tmp_path: Path) -> None:
+    """Such a member would raise NOSPACE and stop writes on the whole cluster."""
     with stand(tmp_path) as here:
         first = here.scheduler()
         endpoints = [member["clientURL"] for member in healthy(first)["members"]]

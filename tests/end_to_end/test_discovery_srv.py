@@ -1,4 +1,4 @@
-"""`etcd` and `etcdctl --discovery-srv` with the names that Mesos-DNS makes of our tasks."""
+"""`etcd` and `etcdctl` find members with --discovery-srv and the SRV records of Mesos-DNS."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ RESOLVER = "127.0.0.153"
 
 @pytest.fixture
 def resolver(tmp_path: Path) -> Path:
-    """A resolv.conf for those who are asked to use it, in a view of the files of their own."""
+    """Return a resolv.conf that names RESOLVER.  Skip the test if it cannot be mounted."""
     path = tmp_path / "resolv.conf"
     path.write_text(f"nameserver {RESOLVER}\n")
     try:
@@ -41,14 +41,14 @@ def resolver(tmp_path: Path) -> Path:
 
 
 def asking(resolver: Path, *command: str) -> list[str]:
-    """`command`, for which `resolver` is /etc/resolv.conf."""
+    """Wrap `command` so that it sees `resolver` as /etc/resolv.conf."""
     mount = f"mount --bind {resolver} /etc/resolv.conf"
     view = ("setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "sh", "-c")
     return [*view, f'{mount} && exec "$0" "$@"', *command]
 
 
 def gang() -> list[Member]:
-    """Three members on three hosts."""
+    """Return three members on three hosts."""
     return [new_member(_place(n), n, 1, make.settings()) for n in (1, 2, 3)]
 
 
@@ -66,7 +66,7 @@ def _place(number: int) -> Placement:
 
 
 def state(members: Sequence[Member]) -> dict[str, Any]:
-    """What the master lists of them, once they run."""
+    """Return the master's /state as it would be while `members` are running."""
     record, settings = make.record(*members), make.settings()
     tasks = []
     for number, member in enumerate(members, 1):
@@ -86,7 +86,7 @@ def started(tmp_path: Path) -> Iterator[ExitStack]:
 
 
 def start(version: str, member: Member, resolver: Path, folder: Path, stack: ExitStack) -> Path:
-    """An etcd that knows nothing but the domain; returns its log."""
+    """Start an etcd that knows only the DNS domain, and return the path of its log."""
     at = target(member.host, "etcd-c")
     command = asking(
         resolver,
@@ -119,8 +119,10 @@ def serves(member: Member) -> bool:
 def test_etcd_finds_its_peers_by_srv_records(
     tmp_path: Path, resolver: Path, started: ExitStack
 ) -> None:
-    """Three, not six: client ports are not among them.  3.5.30; 3.4.23's server wants records for
-    TLS, and says so."""
+    """etcd 3.5.30 finds three peers, not six, because client ports are not listed as peers.
+
+    etcd 3.4.23 requires SRV records for TLS, and fails.
+    """
     members = gang()
     with closing(_dns(state(members))):
         logs = [start("3.5.30", member, resolver, tmp_path, started) for member in members]
@@ -134,7 +136,7 @@ def test_etcd_finds_its_peers_by_srv_records(
 
 
 def test_etcdctl_finds_a_cluster_with_tls(tmp_path: Path, resolver: Path) -> None:
-    """And accepts the members' certificates, for the names by which it found them."""
+    """etcdctl accepts the members' certificates for the DNS names by which it found them."""
     flags = ("-tls", "-cluster-size=1", "-agents=1", "-cluster-name=c")
     flags += (f"-etcd-bin={binary('3.5.30')}",)
     etcdctl = str(binary("3.5.30", "etcdctl"))
@@ -146,7 +148,7 @@ def test_etcdctl_finds_a_cluster_with_tls(tmp_path: Path, resolver: Path) -> Non
             closing(_dns(state_after_startup(master))),
             socket.create_server(("127.0.0.1", 0)) as ours,
         ):
-            # Where it finds nobody it asks --endpoints, whose default may be somebody else's etcd.
+            # If discovery fails, etcdctl uses --endpoints, whose default may be an unrelated etcd.
             otherwise = f"--endpoints=127.0.0.1:{ours.getsockname()[1]}"
             for insecure in ("true", "false"):
                 asked = ("--discovery-srv=etcd-c.mesos", f"--insecure-discovery={insecure}")

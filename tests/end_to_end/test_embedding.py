@@ -38,7 +38,7 @@ def start_example(mesos):
     return instance
 
 
-def test_the_example_starts_loses_a_member_and_is_taken_over(tmp_path):
+def test_the_example_scheduler_heals_its_cluster_and_fails_over(tmp_path):
     with stand(tmp_path) as mesos:
         cluster = Cluster(mesos, name="embedded")
         cluster.scheduler = first = start_example(mesos)

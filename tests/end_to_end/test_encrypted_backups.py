@@ -33,7 +33,7 @@ NEEDS_KEY = f"is encrypted and needs a private key for {KEY.public} or {SPARE.pu
 
 
 @needs_age
-def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
+def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_path: Path) -> None:
     """The scheduler starts with public keys alone.  Its successor has only a private key, and
     keeps encrypting."""
     with cluster_with_keys(tmp_path, *PUBLIC, size=1) as here:

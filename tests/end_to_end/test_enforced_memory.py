@@ -19,12 +19,12 @@ MIB = 1024 * 1024
 LIMIT_BYTES = 400 * MIB
 VALUE = 1_250_000
 WRITES = 450
-"""More than the limit in all, so they can't all stay in memory."""
+"""The writes total more than the memory limit, so they cannot all stay in memory."""
 
 
 @contextmanager
 def memory_group(limit):
-    """The folder of a new memory cgroup."""
+    """Create a memory cgroup with `limit` bytes, and yield its folder."""
     root = Path("/sys/fs/cgroup")
     old = (root / "memory").is_dir()
     group = root / ("memory" if old else "") / f"etcd-mesos-test-{os.getpid()}"
@@ -42,6 +42,7 @@ def memory_group(limit):
 
 
 def removed(group):
+    """Try to remove the cgroup.  Return False if it still has processes."""
     try:
         group.rmdir()
     except OSError as error:
@@ -51,7 +52,7 @@ def removed(group):
     return True
 
 
-def test_etcd_keeps_no_more_writes_in_memory_than_fit(tmp_path):
+def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path):
     with memory_group(LIMIT_BYTES) as group:
         executor = tmp_path / "executor"
         executor.write_text(
@@ -72,8 +73,8 @@ def test_etcd_keeps_no_more_writes_in_memory_than_fit(tmp_path):
             assert etcd_process(tmp_path, member["name"]) == etcd
 
 
-def test_what_a_container_may_use(tmp_path):
-    """The least of its group's limit and those around it; of the old hierarchy or the new one."""
+def test_enforced_memory_is_the_lowest_limit_of_a_cgroup_and_its_parents(tmp_path):
+    """This holds for cgroups v1 and v2."""
     of_self = tmp_path / "of-self"
     old, new = tmp_path / "old", tmp_path / "new"
     for folder, limit in (

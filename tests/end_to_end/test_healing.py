@@ -1,9 +1,9 @@
-"""What is lost is replaced: N voters again, all data there, every survivor's process untouched.
-A member whose data is there is not lost.
+"""Lost members are replaced without losing data or restarting the surviving members.
 
-One cluster of five goes through most of it, one thing after the other, as a cluster does in its
-life: etcd lets nobody join one whose members were not connected for 5 s, so a new cluster for every
-story would mostly wait.
+A member whose data still exists is restarted instead.
+
+Most tests share one cluster of five.  etcd rejects a new member until the others have been
+connected for 5 s, so a new cluster for each test would mostly wait.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from tests.support.waiting import LIMIT, TimedOut
 
 @contextmanager
 def cluster_with_key(folder: Path, *flags: str, size: int = 3, spare: int = 2) -> Iterator[Cluster]:
-    """One that is healthy, with so many spare agents; `flags` are for etcd-mesos-local."""
+    """Start a healthy cluster with one key and `spare` extra agents.  `flags` go to `local`."""
     flags = (f"-agents={size + spare}", "-member-timeout=10", PROBES, *flags)
     with local_cluster(folder, *flags, size=size) as here:
         here.etcdctl("put", "key", "kept")
@@ -37,12 +37,12 @@ def cluster_with_key(folder: Path, *flags: str, size: int = 3, spare: int = 2) -
 
 
 def oldest(here: Cluster, count: int = 1) -> list[str]:
-    """The names of the members that were added first."""
+    """Return the names of the `count` members that were added first."""
     return list(here.members())[:count]
 
 
 def heals_without(here: Cluster, *gone: str) -> None:
-    """Waits until all is well again without these members, and looks at what survived."""
+    """Wait until the cluster is healthy without `gone`, and check its key and its member list."""
     here.healthy(without=gone)
     assert here.value("key") == "kept"
     listed = here.etcdctl("member", "list").splitlines()
@@ -59,17 +59,17 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def here(shared: Cluster) -> Cluster:
-    """The cluster of five, as well as it was left by the story before."""
+    """Return the shared cluster of five, once it has recovered from the previous test."""
     heals_without(shared)
     return shared
 
 
-def test_an_executor_killed(tmp_path: Path) -> None:
-    """An etcd that is killed restarts in the same task.
+def test_a_killed_member_restarts_in_place_unless_its_data_is_gone(tmp_path: Path) -> None:
+    """A killed etcd restarts in the same task.
 
-    Where only the executor ends, the member stays: the same one, on its own data, in the same
-    place, in another task.  Where the data is gone, too, a fresh name takes another place.  The
-    survivors' processes are the same as before."""
+    If the executor is killed, the member restarts with its data in a new task on the same agent.
+    If the data is gone too, a new member replaces it.  The other members are not restarted.
+    """
     with cluster_with_key(tmp_path, "-member-timeout=60") as here:
         _etcd_restarts_in_place(here, "etcd-1")
         before, others = here.members()["etcd-2"], here.etcds(without=["etcd-2"])
@@ -98,7 +98,7 @@ def _etcd_restarts_in_place(here: Cluster, name: str) -> None:
 
 
 def test_two_of_five_killed_at_once_are_replaced(here: Cluster) -> None:
-    """The most that a quorum of five survives."""
+    """Two is the most that a cluster of five can lose without losing its quorum."""
     gone = oldest(here, 2)
     before = here.etcds(without=gone)
     for name in gone:
@@ -107,8 +107,8 @@ def test_two_of_five_killed_at_once_are_replaced(here: Cluster) -> None:
     assert here.stand.etcds(*before) == before
 
 
-def test_the_leader_killed_is_replaced(here: Cluster) -> None:
-    """The others elect another one first."""
+def test_a_killed_leader_is_replaced(here: Cluster) -> None:
+    """The other members elect a new leader first."""
     leader = here.stats()["leader"]
     before = here.etcds(without=[leader])
     here.destroy(leader)
@@ -117,8 +117,10 @@ def test_the_leader_killed_is_replaced(here: Cluster) -> None:
 
 
 def test_a_member_whose_data_is_destroyed_is_replaced(here: Cluster) -> None:
-    """It never starts empty under its old name; and who takes its place joins, though an operator
-    has given others an address more."""
+    """The member never starts empty under its old name.
+
+    Its replacement joins although an operator has given another member a second peer URL.
+    """
     name, other = oldest(here, 2)
     there = here.members()[other]
     urls = f"{there['peerURL']},http://localhost:{there['rpcPort']}"
@@ -129,19 +131,19 @@ def test_a_member_whose_data_is_destroyed_is_replaced(here: Cluster) -> None:
     heals_without(here, name)
 
 
-def test_a_host_that_is_lost_is_replaced_after_the_time_out(here: Cluster) -> None:
-    """Agent, executor and etcd end at once, and Mesos takes its time to say so."""
+def test_a_member_on_a_lost_host_is_replaced_after_the_timeout(here: Cluster) -> None:
+    """The agent, the executor and etcd stop at once, and Mesos reports that only later."""
     (name,) = oldest(here)
     here.stand.inject("agent/gone", agent=here.members()[name]["hostname"])
     heals_without(here, name)
 
 
 def test_a_member_added_by_hand_and_never_started_is_removed(here: Cluster) -> None:
-    """It would raise the quorum, and nobody will ever start it."""
+    """Such a member would raise the quorum without ever voting."""
     add = ("member", "add", "by-hand", "--peer-urls=http://127.0.0.99:1")
     # etcd refuses while its members have not been connected for 5 s.
-    until(lambda: " added to cluster" in _said(here, *add), "the member is added")
-    until(lambda: _all_have_started(_said(here, "member", "list")), "it is removed")
+    until(lambda: " added to cluster" in _etcdctl_output(here, *add), "the member is added")
+    until(lambda: _all_have_started(_etcdctl_output(here, "member", "list")), "it is removed")
     heals_without(here)
 
 
@@ -149,8 +151,8 @@ def _all_have_started(listed: str) -> bool:
     return ", started," in listed and "unstarted" not in listed
 
 
-def _said(here: Cluster, *arguments: str) -> str:
-    """What etcdctl prints, also where it fails."""
+def _etcdctl_output(here: Cluster, *arguments: str) -> str:
+    """Return the output of etcdctl, or the error text if it fails."""
     try:
         return here.etcdctl(*arguments)
     except (TimedOut, pytest.fail.Exception) as error:
@@ -158,7 +160,7 @@ def _said(here: Cluster, *arguments: str) -> str:
 
 
 def test_a_member_paused_for_too_long_is_replaced_and_never_let_in_again(here: Cluster) -> None:
-    """SIGSTOP for longer than the time-out, then continued."""
+    """etcd is suspended with SIGSTOP for longer than -member-timeout, and then resumed."""
     (name,) = oldest(here)
     pid = here.etcd(name)
     os.kill(pid, signal.SIGSTOP)
@@ -170,12 +172,12 @@ def test_a_member_paused_for_too_long_is_replaced_and_never_let_in_again(here: C
     heals_without(here, name)
 
 
-def test_a_member_out_of_reach_is_replaced_and_killed_when_it_comes_back(here: Cluster) -> None:
-    """Its agent was cut off, and comes back with the task, which is never let in again."""
+def test_an_unreachable_member_is_replaced_and_killed_when_it_returns(here: Cluster) -> None:
+    """Its agent is cut off, and returns with the task still running."""
     (name,) = oldest(here)
     before = here.etcds(without=[name])
     agent, pid = here.members()[name]["hostname"], here.etcd(name)
-    # Paused, it cannot find out by itself that it was removed, and end.
+    # Suspend etcd, or it would notice its removal and exit by itself.
     os.kill(pid, signal.SIGSTOP)
     try:
         here.stand.inject("agent/lose", agent=agent)
@@ -186,7 +188,7 @@ def test_a_member_out_of_reach_is_replaced_and_killed_when_it_comes_back(here: C
         heals_without(here, name)
         assert Path(f"/proc/{pid}").exists()
         here.stand.inject("agent/return", agent=agent)
-        until(lambda: _is_asked_to_end(pid), "it is asked to end")
+        until(lambda: _has_pending_sigterm(pid), "it is asked to end")
     finally:
         os.kill(pid, signal.SIGCONT)
     until(lambda: not Path(f"/proc/{pid}").exists(), "the old etcd ends")
@@ -194,20 +196,20 @@ def test_a_member_out_of_reach_is_replaced_and_killed_when_it_comes_back(here: C
     assert here.stand.etcds(*before) == before
 
 
-def _is_asked_to_end(pid: int) -> bool:
-    """Whether SIGTERM waits for the process, which is stopped."""
+def _has_pending_sigterm(pid: int) -> bool:
+    """Return whether a SIGTERM is pending for the suspended process."""
     status = Path(f"/proc/{pid}/status").read_text()
     pending = next(line for line in status.splitlines() if line.startswith("ShdPnd"))
     return bool(int(pending.split()[1], 16) & 1 << signal.SIGTERM - 1)
 
 
 def test_a_replacement_killed_while_joining_is_replaced(here: Cluster) -> None:
-    """It is taken off the list again, and another one joins elsewhere."""
+    """The learner is removed from the member list, and another member joins."""
     (gone,) = oldest(here)
     before = here.etcds(without=[gone])
     here.destroy(gone)
     name, pid = until(lambda: _joining(here), "the replacement starts", 0.005)
-    # An executor that stands still starts no etcd, so nobody can promote it before it is killed.
+    # A suspended executor starts no etcd, so the learner cannot be promoted before the kill.
     os.kill(pid, signal.SIGSTOP)
     assert here.members()[name]["role"] == "learner"
     os.kill(pid, signal.SIGKILL)
@@ -216,7 +218,7 @@ def test_a_replacement_killed_while_joining_is_replaced(here: Cluster) -> None:
 
 
 def _joining(here: Cluster) -> tuple[str, int] | None:
-    """The member that joins, and its executor once that runs."""
+    """Return the learner's name and its executor's PID, or None if that is not running yet."""
     for member in here.members().values():
         if member["role"] == "learner":
             with suppress(AssertionError):
@@ -225,7 +227,7 @@ def _joining(here: Cluster) -> tuple[str, int] | None:
 
 
 def test_a_corrupt_member_is_replaced(here: Cluster) -> None:
-    """As etcd's own check would say it; its alarm is disarmed afterwards."""
+    """The test raises CORRUPT as etcd's own check would.  The alarm is disarmed afterwards."""
     (name,) = oldest(here)
     before = here.etcds(without=[name])
     bad = here.members()[name]
@@ -239,8 +241,8 @@ def test_a_corrupt_member_is_replaced(here: Cluster) -> None:
 
 
 @pytest.mark.long
-def test_ports_that_somebody_else_took_are_left_to_him(tmp_path: Path) -> None:
-    """Those of a member that died, and the first one of the only other agent: others are tried."""
+def test_a_replacement_avoids_ports_that_another_process_holds(tmp_path: Path) -> None:
+    """The dead member's peer port and the first port of the only spare agent are both in use."""
     with cluster_with_key(tmp_path, spare=1) as here, ExitStack() as foreign:
         taken = {(m["hostname"], m["rpcPort"]) for m in here.members().values()}
         host, port = min(taken)
@@ -254,7 +256,7 @@ def test_ports_that_somebody_else_took_are_left_to_him(tmp_path: Path) -> None:
         until(lambda: not Path(f"/proc/{pid}").exists(), "the old etcd ends", 0)
         _listen(foreign, dead["hostname"], dead["rpcPort"])
         heals_without(here, "etcd-2")
-        # Two more are in vain on its own data.
+        # This includes two failed attempts to restart the member with its data.
         assert here.stats()["launched_servers"] <= 7
 
 
@@ -278,7 +280,7 @@ def test_a_majority_whose_ports_are_taken_is_not_reseeded(tmp_path: Path) -> Non
 
 
 def _listen(foreign: ExitStack, host: str, port: int) -> None:
-    """From here on somebody else has that port."""
+    """Occupy the port, as an unrelated process would, until `foreign` is closed."""
     listener = foreign.enter_context(socket.socket())
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     listener.bind((host, port))

@@ -52,7 +52,7 @@ def restore_power(mesos, here, *flags: str):
 
 
 def databases(here) -> dict[str, int]:
-    """The inode of each running member's database.  Fails unless the member is in the image."""
+    """Return the inode of each member's database, and assert that all members run in the image."""
     found = {}
     for pid in process_tree.container_pids(set(), marks=(f"{here.folder}/mesos/",)):
         for name in GANG:

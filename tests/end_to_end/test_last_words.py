@@ -1,4 +1,4 @@
-"""A member that ends before its executor has spoken: why, and what it wrote."""
+"""If an executor fails before it reports anything, the status shows its output and the cause."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.support import real_mesos
 pytestmark = real_mesos.needed
 
 
-def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):
-    """Its agent is of another processor, as far as it can see."""
+def test_status_shows_the_last_output_of_an_executor_that_cannot_start(tmp_path):
+    """A fake `uname` makes the executor see an unsupported processor architecture."""
     uname = tmp_path / "bin" / "uname"
     uname.parent.mkdir()
     uname.write_text("#!/bin/sh\necho aarch64\n")
@@ -28,7 +28,7 @@ def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):
         scheduler = here.scheduler("-cluster-size=1")
         why = "and this machine is aarch64: build it on such a machine"
         until(lambda: why in scheduler.stats()["why"], "status says why")
-        assert why in scheduler.ctl("logs", "etcd-1")  # which is on no record any more
+        assert why in scheduler.ctl("logs", "etcd-1")  # the record no longer has this member
         uname.unlink()
         healthy(scheduler)
         (name,) = names(scheduler)
@@ -43,8 +43,8 @@ def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):
         assert f"task {name}-1 will run member {name}" in scheduler.ctl("logs", name, "-before")
 
 
-def test_an_executor_that_its_agent_does_not_understand(tmp_path):
-    """Mesos says only that it did not register; status names the flag of the agent that helps."""
+def test_status_names_the_agent_flag_when_an_executor_cannot_register(tmp_path):
+    """Mesos itself reports only that the executor did not register."""
     agent = {
         "executor_environment_variables": json.dumps({"LIBPROCESS_SSL_ENABLED": "true"}),
         "executor_registration_timeout": "3secs",
@@ -56,7 +56,7 @@ def test_an_executor_that_its_agent_does_not_understand(tmp_path):
         scheduler = here.scheduler("-cluster-size=1")
 
         def advised():
-            """The agent may give up an executor that was too slow to say anything."""
+            """Return the status text if it has the advice.  A slow executor may log nothing."""
             said = scheduler.stats()["why"]
             advice = "the agent's --executor_environment_variables must tell executors"
             return said if advice in said else ""

@@ -1,4 +1,4 @@
-"""Members that return after a reseed: what they have that the cluster lacks can be put back."""
+"""Writes that a reseed lost can be recovered from former members that return."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def lost(here: Cluster) -> dict[str, str]:
 
 
 def await_leftovers(here: Cluster, field: str) -> None:
-    """Until both former members have a value in that field."""
+    """Wait until /stats has a value in `field` for both former members."""
 
     def known() -> bool:
         return sum(bool(member[field]) for member in here.stats()["leftovers"]) == len(AHEAD)
@@ -47,14 +47,14 @@ def await_leftovers(here: Cluster, field: str) -> None:
 
 
 def on_three_agents(folder: Path, *flags: str, **options: Any) -> AbstractContextManager[Cluster]:
-    """A cluster whose new members must share agents with former ones."""
+    """Return a cluster whose new members must share agents with former members."""
     flags = (QUICK_RESEED, "-mesos-offer-refuse-seconds=1", *flags)
     return cluster(folder, *flags, mesos=(*QUICK_TO_LOSE, "-agents=3"), **options)
 
 
 @contextmanager
 def one_member_behind(here: Cluster) -> Iterator[list[str]]:
-    """The others take the writes of LOST; yields their agents.  After that it runs again."""
+    """Stop BEHIND during the block, write LOST to the other members, and yield their agents."""
     for key in ("cart", "price", "same"):
         here.etcdctl("put", key, "old", through=[BEHIND])
     with stopped(here.executor(BEHIND)):
@@ -67,7 +67,7 @@ def one_member_behind(here: Cluster) -> Iterator[list[str]]:
             until(lambda: "etcd-3" not in leader(here), "another member leads")
             here.etcdctl(*words, through=[AHEAD[0]])
         for name in AHEAD:
-            here.etcdctl("defrag", through=[name])  # which writes all of the database to disk
+            here.etcdctl("defrag", through=[name])  # flushes the whole database to disk
         yield [here.members()[name]["hostname"] for name in AHEAD]
 
 
@@ -147,7 +147,7 @@ def test_writes_are_recovered_after_a_partition(tmp_path: Path) -> None:
         assert "leftovers" not in here.stand.record()
 
 
-def test_volumes_that_take_the_room_are_read_and_then_released(tmp_path: Path) -> None:
+def test_leftover_volumes_that_block_new_members_can_be_read_and_released(tmp_path: Path) -> None:
     """Each agent has room for one volume, and there is no backup target."""
     with on_three_agents(
         tmp_path, "-mesos-role=etcd", "-volume-size=5000", "-sandbox-disk-limit=1024"

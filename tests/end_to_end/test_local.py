@@ -1,4 +1,4 @@
-"""etcd-mesos-local on both Mesoses: the same lines, the same control, nothing left behind."""
+"""etcd-mesos-local prints, injects faults and cleans up alike on Apache and embedded Mesos."""
 
 from __future__ import annotations
 
@@ -31,14 +31,16 @@ from tests.support.waiting import LIMIT
 
 
 def agents(address: str) -> dict[str, tuple[str, bool]]:
-    """State and registration of each agent."""
+    """Return each agent's state and whether it is registered, by name."""
     shown = json.loads(get(address, "/control/agents")[1])["agents"]
     return {one["agent"]: (one["state"], one["registered"]) for one in shown}
 
 
 @pytest.mark.parametrize("mesos", BOTH)
-def test_agents_and_master_are_broken_and_mended(tmp_path: Path, mesos: str) -> None:
-    """Every call says how its agent is afterwards; the master forgets nobody."""
+def test_the_control_api_injects_and_repairs_agent_and_master_faults(
+    tmp_path: Path, mesos: str
+) -> None:
+    """Each call returns the agent's new state, and all agents return after a master failover."""
     flags = ("-mesos-only", "-agents=2", "-agent-ping-timeout-seconds=1")
     with local(tmp_path, *flags, mesos=mesos) as daemon:
         master, address = mesos_of(daemon)
@@ -68,8 +70,8 @@ def test_agents_and_master_are_broken_and_mended(tmp_path: Path, mesos: str) -> 
     assert processes_below(tmp_path) == []
 
 
-def test_a_member_goes_on_from_its_volume_on_the_embedded_mesos(tmp_path: Path) -> None:
-    """That one has persistent volumes, too.  The member is all there is of its cluster."""
+def test_a_member_restarts_from_its_volume_on_the_embedded_mesos(tmp_path: Path) -> None:
+    """The cluster has only one member, so the data can come only from the persistent volume."""
     flags = (
         *("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}"),
         *("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB"),
@@ -86,16 +88,16 @@ def test_a_member_goes_on_from_its_volume_on_the_embedded_mesos(tmp_path: Path) 
 
 
 @real_mesos.needed
-def test_what_only_the_embedded_mesos_can_do(tmp_path: Path) -> None:
-    """The real one says so."""
+def test_rescinding_offers_is_rejected_on_the_real_mesos(tmp_path: Path) -> None:
+    """The error names -mesos=embedded, which supports it."""
     with local(tmp_path, "-mesos-only", "-agents=0", mesos="real") as daemon:
         _, address = mesos_of(daemon)
         status, said = control(address, "offers/rescind")
         assert (status, "-mesos=embedded" in said) == (400, True)
 
 
-def test_a_port_with_somebody_else_is_refused_at_once(tmp_path: Path) -> None:
-    """Or that one's cluster would be shown as ours."""
+def test_an_admin_port_in_use_is_rejected_before_anything_starts(tmp_path: Path) -> None:
+    """Otherwise etcd-mesos-local could show another scheduler's cluster as its own."""
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         command = [
@@ -111,7 +113,7 @@ def test_a_port_with_somebody_else_is_refused_at_once(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("mesos", BOTH)
 def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str) -> None:
-    """It is registered there as Mesos' masters are, also after a fail-over."""
+    """The master registers in ZooKeeper as in production, and again after a failover."""
     flags = (
         *("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}"),
         f"-zk={shared(1).url(f'/local-{mesos}')}",

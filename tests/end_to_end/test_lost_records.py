@@ -1,5 +1,7 @@
-"""A record that is gone, damaged, or of a framework that is over: no second cluster, and the
-operator is told what can be done."""
+"""A lost or damaged record, or a removed framework, never starts a second cluster.
+
+The status tells the operator what to do.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ GARBAGE = b"\x00 what a disk full of errors leaves"
 
 @contextmanager
 def operator_at(servers: ZooKeeperServers) -> Iterator[Any]:
-    """A client of ZooKeeper, to do what an operator's hand does."""
+    """Yield a ZooKeeper client for an operator's manual changes."""
     client = KazooClient(hosts=",".join(f"{host}:{port}" for host, port in servers.addresses))
     try:
         client.start(timeout=30)
@@ -37,15 +39,16 @@ def operator_at(servers: ZooKeeperServers) -> Iterator[Any]:
 
 
 def beside(client: Any) -> dict[str, bytes]:
-    """What lies in the folder of the record."""
+    """Return the contents of the record's znode and its siblings, by name."""
     folder = RECORD.rpartition("/")[0]
     return {name: client.get(f"{folder}/{name}")[0] for name in client.get_children(folder)}
 
 
-def test_a_record_in_zookeeper_is_lost_beside_a_living_cluster(tmp_path: Path) -> None:
-    """Wiped, and then damaged.  `why` says what was found and what can be done, and nothing is
-    changed: no member is launched or ended, and what cannot be read stays as it is.  Then it is
-    made anew."""
+def test_a_wiped_or_damaged_record_is_rebuilt_only_on_request(tmp_path: Path) -> None:
+    """Until -rebuild-record is given, `why` names the problem and the remedy.
+
+    No member is launched or killed, and the unreadable record is kept.
+    """
     with (
         zookeeper(1, tmp_path / "zookeeper") as servers,
         operator_at(servers) as by_hand,
@@ -77,8 +80,8 @@ def test_a_record_in_zookeeper_is_lost_beside_a_living_cluster(tmp_path: Path) -
             assert aside == ([GARBAGE] if damage == "garbage" else [])
 
 
-def test_an_old_copy_takes_the_place_of_the_record(tmp_path: Path) -> None:
-    """A member was replaced since it was made.  Nobody is killed for not being on it."""
+def test_an_outdated_record_kills_no_member_and_can_be_rebuilt(tmp_path: Path) -> None:
+    """A member was replaced after the copy was made, so the copy does not list the new member."""
     with stand(tmp_path) as here:
         first = here.scheduler()
         healthy(first)
@@ -102,9 +105,8 @@ def in_zookeeper(here: Stand, url: str, *flags: str) -> Scheduler:
     return here.scheduler(f"-zk-framework-persist={url}", OF_SESSION, *flags, artifact_port=0)
 
 
-def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
-    """It is said, nothing is begun, and only the operator's word puts the record aside; then there
-    is a new cluster."""
+def test_a_removed_framework_blocks_a_new_cluster_until_it_is_forgotten(tmp_path: Path) -> None:
+    """The status reports the removal, and `forget` moves the record aside."""
     flags = (token_flag(tmp_path),)
     with stand(tmp_path) as here:
         first = here.scheduler(*flags)
@@ -112,7 +114,7 @@ def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
         first.ctl("forget", "mycluster", status=1)
         framework = here.record()["framework_id"]
         first.kill()
-        # As the failover time-out would; that is never as short as a test.
+        # This stands in for the failover timeout, which is too long for a test.
         torn_down = urlopen(f"http://{here.master}/teardown", f"frameworkId={framework}".encode())
         assert torn_down.status == 200
         until(lambda: here.frameworks("completed_frameworks") == [framework], "it is removed")
@@ -131,8 +133,10 @@ def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
 
 
 def test_a_cluster_is_uninstalled_without_a_restart(tmp_path: Path) -> None:
-    """etcd-mesos-ctl asks for it: tasks and framework end, and whoever is started again begins
-    nothing; one that is told to uninstall deletes the record."""
+    """`etcd-mesos-ctl uninstall` removes the tasks and the framework.
+
+    A restarted scheduler then starts nothing, and a scheduler with -uninstall deletes the record.
+    """
     with stand(tmp_path) as here:
         first = here.scheduler(token_flag(tmp_path))
         healthy(first)
@@ -152,8 +156,7 @@ def test_a_cluster_is_uninstalled_without_a_restart(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_nothing_is_left_in_zookeeper(tmp_path: Path) -> None:
-    """Of a cluster that was uninstalled, and nobody else uses the folder."""
+def test_uninstall_leaves_nothing_in_zookeeper(tmp_path: Path) -> None:
     with (
         zookeeper(1, tmp_path / "zookeeper") as servers,
         operator_at(servers) as by_hand,

@@ -15,7 +15,7 @@ from tests.end_to_end.stand import get, until
 
 
 def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
-    """For some keys, and in a new cluster, whose scheduler restarts with the same flags."""
+    """The test restores single keys, and then a new cluster whose scheduler is restarted."""
     with cluster_with_keys(tmp_path, "-change-log-interval=2", size=1) as here:
         admin, url = here.scheduler.admin, here.healthy()["members"][0]["clientURL"]
         until(lambda: here.backups()["change_log"]["windows"], "a window")

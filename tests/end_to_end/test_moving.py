@@ -1,4 +1,4 @@
-"""A living cluster is taken in from elsewhere, and let go again: its clients notice nothing."""
+"""A running external cluster is adopted and moved out again, while its clients keep writing."""
 
 from __future__ import annotations
 
@@ -15,8 +15,11 @@ from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support import real_mesos
 
 PAUSE = 10.0
-"""Seconds.  etcd elects another leader within three on a busy machine; a move by a snapshot takes
-longer than this on an idle one."""
+"""The longest allowed gap between writes, in seconds.
+
+An election takes up to three on a busy machine, whereas a move by snapshot would exceed this limit
+even on an idle machine.
+"""
 ELSEWHERE, ELSEWHERE_AGAIN = ("a", "b", "c"), ("x", "y", "z")
 
 each_cluster = pytest.mark.parametrize(
@@ -32,7 +35,7 @@ each_cluster = pytest.mark.parametrize(
 def coming_in(
     folder: Path, version: str, *, secure: bool
 ) -> Iterator[tuple[Mover, Writer, set[str]]]:
-    """A cluster elsewhere, with its ids, that is being taken in under a writing client."""
+    """Start adopting an external cluster under load.  Yield the mover, writer and cluster IDs."""
     with moving(folder, version, secure=secure) as (elsewhere, adopting):
         urls = elsewhere.begin(*ELSEWHERE)
         ids = elsewhere.cluster_ids(urls)
@@ -46,9 +49,13 @@ def coming_in(
 
 @pytest.mark.timeout(900)
 @each_cluster
-def test_in_and_out(tmp_path: Path, version: str, secure: bool) -> None:
-    """One for one, the last one only on the operator's word; clients write on, the cluster's id
-    stays, and who has left is named."""
+def test_a_cluster_is_adopted_and_moved_out_without_losing_a_write(
+    tmp_path: Path, version: str, secure: bool
+) -> None:
+    """Members are replaced one by one, the last only after `move-in`.
+
+    The cluster ID is kept, and the status names the external members that may be stopped.
+    """
     with coming_in(tmp_path, version, secure=secure) as (mover, client, ids):
         for left in (2, 1):
             until(lambda: 0 < mover.divided()[0] <= left, f"{left} are left outside")  # noqa: B023
@@ -70,7 +77,9 @@ def test_in_and_out(tmp_path: Path, version: str, secure: bool) -> None:
 @pytest.mark.timeout(1800)
 @real_mesos.needed
 @each_cluster
-def test_schedulers_are_killed_at_each_step(tmp_path: Path, version: str, secure: bool) -> None:
+def test_adoption_and_move_out_complete_despite_scheduler_kills(
+    tmp_path: Path, version: str, secure: bool
+) -> None:
     with coming_in(tmp_path, version, secure=secure) as (mover, client, ids):
         mover.killed_until(outside=1)
         client.urls = mover.client_urls
@@ -83,7 +92,7 @@ def test_schedulers_are_killed_at_each_step(tmp_path: Path, version: str, secure
 
 
 def assert_it_has_left(mover: Mover, client: Writer, ids: set[str]) -> None:
-    """Plain members are all there is, and they have every write."""
+    """Assert that only external members remain and have every write, and uninstall."""
     urls = mover.client_urls()
     client.urls = lambda: urls
     assert mover.elsewhere.running(*ELSEWHERE_AGAIN) == list(ELSEWHERE_AGAIN)

@@ -1,4 +1,4 @@
-"""Accidents in which an older copy, or none, must not take the place of the newest one."""
+"""An older copy of the data, or an empty cluster, never replaces the newest copy."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def test_a_backup_that_is_newer_than_the_survivor_is_used(tmp_path: Path) -> Non
         assert orders_in(here) == ORDERS
 
 
-def test_a_seed_that_took_writes_is_restarted_on_them(tmp_path: Path) -> None:
-    """Clients write to it at its old address while the scheduler is frozen.  Then its task ends."""
+def test_a_restarted_seed_keeps_the_writes_that_it_accepted(tmp_path: Path) -> None:
+    """Clients write to the seed while the scheduler is suspended.  Then its executor is killed."""
     with cluster(tmp_path, QUICK_RESEED) as here:
         sandbox = here.sandbox("etcd-3")
         gate = Gate(sandbox, copies=False)
@@ -66,7 +66,7 @@ def _takes_writes(url: str) -> bool:
         return False
 
 
-def test_no_empty_cluster_follows_one_that_was_waited_for(tmp_path: Path) -> None:
+def test_no_empty_cluster_starts_after_the_record_and_framework_are_lost(tmp_path: Path) -> None:
     """The record is lost, and then Mesos removes the framework, as after its failover timeout.
     The scheduler has seen its tasks, so neither it nor the next one starts an empty cluster until
     the operator says so."""
@@ -98,13 +98,13 @@ def _lose_the_site(here: Cluster) -> None:
 
 
 def _advice(here: Cluster, code: str, pattern: str) -> list[str]:
-    """The words that the status tells the operator to use."""
+    """Wait for the reason `code`, and return the suggested arguments that match `pattern`."""
     until(lambda: code in here.scheduler.reasons(), code)
     return shlex.split(re.findall(pattern, here.stats()["why"])[0])
 
 
-def test_no_empty_cluster_starts_beside_backups_that_never_ended(tmp_path: Path) -> None:
-    """Each way on works as it is printed, and no flag is needed after -uninstall."""
+def test_backups_of_a_lost_cluster_block_the_start_of_an_empty_cluster(tmp_path: Path) -> None:
+    """Each remedy works as the status prints it, and no flag is needed after -uninstall."""
     target, waits = f"-backup-url=file://{tmp_path}/backups", "earlier_cluster_has_backups"
     with cluster(tmp_path, "-cluster-size=1", target) as here:
         write_orders(here.endpoints()[0])

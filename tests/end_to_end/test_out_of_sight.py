@@ -1,4 +1,4 @@
-"""Members whom a real Mesos has lost sight of: who serves stays; and the dead can be named."""
+"""Members that Mesos cannot reach are kept while they serve, and can be declared dead otherwise."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ pytestmark = needed
 
 GANG = ("etcd-1", "etcd-2", "etcd-3")
 TIMEOUT = 5
-"""-member-timeout, as short as it may be."""
+"""The shortest allowed -member-timeout."""
 PINGS = 7
-"""Seconds after which master and agents give each other up: later than a member that is missed."""
+"""Seconds until the master and an agent consider each other lost.  This exceeds TIMEOUT."""
 
 
 @pytest.fixture(scope="module")
 def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheMesos]:
     pings = {"agent_ping_timeout": "1secs", "max_agent_ping_timeouts": str(PINGS)}
-    # Executors of other frameworks end themselves when their agent is away for that long.
+    # Other frameworks' executors exit when their agent is down for this long.
     agent = {"recovery_timeout": "1secs"}
     with mesos(tmp_path_factory.mktemp("mesos"), master=pings, agent=agent) as running:
         yield running
@@ -35,7 +35,7 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheMesos]:
 
 @pytest.fixture(scope="module")
 def here(real: ApacheMesos) -> Iterator[Stand]:
-    """With one scheduler, whose cluster is healthy; there is no agent for a fourth member."""
+    """Yield a stand with one scheduler, a healthy cluster, and no agent for a fourth member."""
     with on(real.master.folder.parent, real.master.address) as made:
         healthy(made.scheduler(f"-member-timeout={TIMEOUT}", token_flag(made.folder)))
         yield made
@@ -46,8 +46,10 @@ def out_of_sight(scheduler: Scheduler) -> list[str]:
 
 
 def all_serve(scheduler: Scheduler) -> None:
-    """All members stay for longer than it takes to replace a missing one, and then they serve.
-    A busy machine may delay their answers in between."""
+    """Assert that all members are kept for longer than -member-timeout, and then serve.
+
+    A busy machine may delay their responses in between.
+    """
     end = time.monotonic() + TIMEOUT + 2
 
     def kept_and_serving() -> bool:
@@ -59,9 +61,8 @@ def all_serve(scheduler: Scheduler) -> None:
     until(kept_and_serving, "all members serve", pause=0.2)
 
 
-def test_the_processes_of_agents_die(real: ApacheMesos, here: Stand) -> None:
-    """Of one, with nowhere to put another member, and then of all.  Executors and members live on,
-    and are taken back."""
+def test_members_keep_serving_when_agent_processes_die(real: ApacheMesos, here: Stand) -> None:
+    """First one agent dies, and then all.  The restarted agents recover their executors."""
     (scheduler,) = here.started
     etcds = here.etcds(*GANG)
     first, *others = real.agents
@@ -78,8 +79,8 @@ def test_the_processes_of_agents_die(real: ApacheMesos, here: Stand) -> None:
     assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
 
 
-def test_the_master_is_restarted(real: ApacheMesos, here: Stand) -> None:
-    """It remembers nobody, and agents that nobody tells of it miss its pings first."""
+def test_members_keep_running_when_the_master_restarts(real: ApacheMesos, here: Stand) -> None:
+    """The new master knows no agent, and the agents register again only after missing its pings."""
     (scheduler,) = here.started
     etcds = here.etcds(*GANG)
     real.master.restart()
@@ -88,9 +89,13 @@ def test_the_master_is_restarted(real: ApacheMesos, here: Stand) -> None:
     assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
 
 
-def test_agents_unregister(real: ApacheMesos, here: Stand) -> None:
-    """Then they end their executors, and tell nobody: somebody has to say that the members are
-    dead.  This comes last, as it ends the cluster."""
+def test_members_of_unregistered_agents_must_be_declared_dead(
+    real: ApacheMesos, here: Stand
+) -> None:
+    """An agent that unregisters kills its executors without reporting it.
+
+    This test must run last, because it destroys the shared cluster.
+    """
     (scheduler,) = here.started
 
     def declare_dead(*names: str) -> str:

@@ -1,4 +1,4 @@
-"""Members go where the operator said, on real processes: zones, constraints, replacements."""
+"""Real members and their replacements are placed according to zones and constraints."""
 
 from __future__ import annotations
 
@@ -14,13 +14,12 @@ THREE_ZONES = tuple(f"-agent-domain=eu/eu-{zone}" for zone in (1, 2, 3))
 
 
 def zones(here: Cluster) -> list[int]:
-    """Those of the members' hosts: three, which the agents have in turn."""
+    """Return the sorted zone indexes of the members.  Agents rotate through three zones."""
     hosts = [member["hostname"] for member in here.members().values()]
     return sorted((int(host.rpartition(".")[2]) - 11) % 3 for host in hosts)
 
 
-def test_zones_are_spread_over_and_kept(tmp_path: Path) -> None:
-    """Three members are in three zones, also after one died and was replaced."""
+def test_members_stay_spread_over_zones_after_a_replacement(tmp_path: Path) -> None:
     with local_cluster(tmp_path, "-agents=5", *THREE_ZONES, PROBES) as here:
         assert zones(here) == [0, 1, 2]
         here.destroy("etcd-3")
@@ -28,8 +27,8 @@ def test_zones_are_spread_over_and_kept(tmp_path: Path) -> None:
         assert zones(here) == [0, 1, 2]
 
 
-def test_what_cannot_be_placed_is_said(tmp_path: Path) -> None:
-    """Two zones do not hold three members that must be apart: `why` counts who is excluded."""
+def test_status_counts_the_agents_that_a_constraint_excludes(tmp_path: Path) -> None:
+    """Three members cannot have unique zones if there are only two zones."""
     with local(
         tmp_path,
         "-agents=4",

@@ -1,4 +1,4 @@
-"""Everything ends at once, on a real Mesos: when the disks are back, so is the cluster."""
+"""After a power cut of a whole Apache Mesos, the cluster restarts from the agents' disks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ pytestmark = needed
 
 GANG = ("etcd-1", "etcd-2", "etcd-3")
 REMEMBERS = {"registry": "replicated_log"}
-"""As every master in production."""
+"""Master flags that keep the agent registry across restarts, as in production."""
 
 
 VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
@@ -39,27 +39,29 @@ where_the_data_is = pytest.mark.parametrize(
 
 
 def power_cut(real: ApacheMesos, here: Stand) -> None:
-    """kill -9 of every executor, agent and master, and of the scheduler, all at once."""
-    daemons = [one.process for one in (real.master, *real.agents)]
+    """Send SIGKILL to all executors and agents, the master and the scheduler at the same time."""
+    daemons = [daemon.process for daemon in (real.master, *real.agents)]
     pids = [executor_process(here.folder, name) for name in GANG]
     pids += [process.pid for process in daemons if process is not None]
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
     here.started[-1].kill()
-    for one in (real.master, *real.agents):
-        one.kill()
+    for daemon in (real.master, *real.agents):
+        daemon.kill()
 
 
 def reboot(real: ApacheMesos) -> None:
-    """An agent knows a reboot by the id of the last boot, which its disk has."""
+    """Simulate a reboot by changing the boot ID that each agent has saved."""
     for agent in real.agents:
-        (noted,) = agent.folder.rglob("meta/boot_id")
-        noted.write_text("another boot")
+        (boot_id_file,) = agent.folder.rglob("meta/boot_id")
+        boot_id_file.write_text("another boot")
 
 
 def rename(real: ApacheMesos) -> None:
-    """An agent that finds nothing of its last life gets another id; its sandboxes are there.  And
-    without a DNS that answers, agents find another name for their machine."""
+    """Give each agent a new ID and a new hostname, but keep its sandboxes.
+
+    An agent gets a new ID when it finds no checkpoint, and a new hostname when DNS is down.
+    """
     for agent in real.agents:
         (latest,) = agent.folder.rglob("meta/slaves/latest")
         latest.unlink()
@@ -67,7 +69,7 @@ def rename(real: ApacheMesos) -> None:
 
 
 def move(real: ApacheMesos) -> None:
-    """Meanwhile people have moved all that the agents had to larger disks."""
+    """Rename the agents and move their work folders, as an operator would for larger disks."""
     rename(real)
     for agent in real.agents:
         larger = agent.folder.with_name(f"{agent.folder.name}-larger")
@@ -77,7 +79,7 @@ def move(real: ApacheMesos) -> None:
 
 
 def nothing(_real: ApacheMesos) -> None:
-    """The agents come back as they were."""
+    """Leave the agents unchanged."""
 
 
 @pytest.mark.parametrize(
@@ -92,10 +94,9 @@ def nothing(_real: ApacheMesos) -> None:
         pytest.param(rename, VOLUMES, id="volumes-rename", marks=pytest.mark.long),
     ],
 )
-def test_all_come_back(
+def test_a_power_cut_loses_no_member_and_no_acknowledged_write(
     tmp_path: Path, meanwhile: Callable[[ApacheMesos], None], flags: tuple[str, ...]
 ) -> None:
-    """The same cluster with every acknowledged write, and the same members."""
     with (
         mesos(tmp_path, master=REMEMBERS) as real,
         on(tmp_path, real.master.address) as here,
@@ -121,8 +122,10 @@ def test_all_come_back(
 
 @pytest.mark.long
 @where_the_data_is
-def test_one_agent_never_returns(tmp_path: Path, flags: tuple[str, ...]) -> None:
-    """The others serve without it, and then a new member takes its place."""
+def test_a_member_whose_agent_never_returns_is_replaced(
+    tmp_path: Path, flags: tuple[str, ...]
+) -> None:
+    """The other members serve in the meantime."""
     with mesos(tmp_path, agents=4) as real, on(tmp_path, real.master.address) as here:
         before = healthy(here.scheduler(*flags))
         hosts = {member["name"]: member["hostname"] for member in before["members"]}
@@ -145,13 +148,13 @@ def test_one_agent_never_returns(tmp_path: Path, flags: tuple[str, ...]) -> None
 
 
 def tasks(real: ApacheMesos) -> list[Any]:
-    """Those that the master knows."""
+    """Return all tasks that the master lists."""
     frameworks = json.loads(get(real.master.address, "/state")[1])["frameworks"]
     return [task for framework in frameworks for task in framework["tasks"]]
 
 
-def test_a_start_that_is_not_on_record(tmp_path: Path) -> None:
-    """ZooKeeper is away while a new cluster starts, then the power: its first writes are kept."""
+def test_first_writes_survive_although_the_start_was_never_recorded(tmp_path: Path) -> None:
+    """ZooKeeper is unreachable while a new cluster starts, and then the power fails."""
     with (
         zookeeper(1, tmp_path / "zk") as servers,
         line(servers) as between,
@@ -160,7 +163,7 @@ def test_a_start_that_is_not_on_record(tmp_path: Path) -> None:
         closing(ZooKeeperSession(ZooKeeperUrl.parse(servers.url("/etcd")))) as store,
     ):
         here.scheduler(f"-zk-framework-persist={between.url('/etcd')}")
-        # They are let go once the record is saved, and need a moment to say that they start.
+        # Tasks are launched after the record is saved.  Cut before they report their start.
         until(lambda: len(tasks(real)) == 3, "members are launched", pause=0.0)
         between.cut()
         ask = partial(KazooClient.get_async, path="/etcd/etcd-mycluster/record")

@@ -1,4 +1,4 @@
-"""Clients that know nothing but the proxy's address, whatever becomes of members and masters."""
+"""Clients that know only the proxy's address keep working when members and masters change."""
 
 from __future__ import annotations
 
@@ -24,24 +24,26 @@ from tests.support.mesos_dns import srv_records
 from tests.support.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
 
 LONGEST, USUAL = 5.0, 0.25
-"""Seconds that no request may take, retries and all, where one usually takes no longer than the
-other; on a machine so busy that it does, as much longer."""
+"""Writes may pause for LONGEST seconds if a typical request takes at most USUAL seconds.
+
+On a slower machine, the limit grows in proportion.
+"""
 
 
 @pytest.mark.parametrize(
     ("version", "front"),
     [
-        # Follows by itself.
+        # This front tracks membership changes by itself.
         ("3.5.30", "grpc-proxy"),
-        # Is started again when members have moved.
+        # These fronts are restarted when the members change.
         pytest.param("3.4.23", "grpc-proxy", marks=pytest.mark.long),
         pytest.param("3.5.30", "gateway", marks=pytest.mark.long),
     ],
 )
-def test_all_members_are_replaced_one_after_the_other(
+def test_clients_keep_working_while_all_members_are_replaced(
     tmp_path: Path, version: str, front: str
 ) -> None:
-    """No request, tried again by its client, takes longer than 5 s; a watch misses nothing."""
+    """Writes never pause for longer than 5 s, and watches miss no event."""
     flags = (f"-front={front}", f"-data-dir={tmp_path}/proxy")
     with (
         local_cluster(tmp_path, PROBES, version=version) as here,
@@ -71,15 +73,17 @@ def test_all_members_are_replaced_one_after_the_other(
         allowed = LONGEST * max(1.0, median(usual) / USUAL)
         assert writer.longest_pause() < allowed, f"{writer.failures}\n{through.said()}"
         assert not set(members) & here.members().keys()
-        _is_in_dns(here.stand.master, here.scheduler.admin)
+        _assert_srv_records(here.stand.master, here.scheduler.admin)
         assert through.said().count("-front=tcp is recommended") == 1
         assert through.end() == 0
         assert processes_below(tmp_path / "proxy") == []
 
 
-def _is_in_dns(master: str, admin: str) -> None:
-    """Peers under the name that `etcd --discovery-srv` looks for, and they alone: with client ports
-    among them it would form a cluster of twice the size."""
+def _assert_srv_records(master: str, admin: str) -> None:
+    """Assert that the name that `etcd --discovery-srv` looks up has only the peer ports.
+
+    With the client ports among them, etcd would form a cluster of twice the size.
+    """
     records = srv_records(state_after_startup(master))
     members = stats(admin)["members"]
     peers = {(m["host"], m["rpcPort"]) for m in members}
@@ -92,19 +96,18 @@ def _is_in_dns(master: str, admin: str) -> None:
     }
 
 
-def _completed_framework(here: Stand) -> None:
-    """One called as ours, which came and went before."""
+def _create_completed_framework(here: Stand) -> None:
+    """Register and tear down a framework that has the same name as the cluster's."""
     with BareScheduler(here.master, name="etcd-mycluster") as theirs:
         theirs.call("TEARDOWN")
     until(lambda: here.frameworks("completed_frameworks"), "it is completed")
 
 
-def test_two_clusters_on_one_master_each_with_its_proxy(tmp_path: Path) -> None:
-    """Each waits for its own, and keeps to it: through a failover of the master, and without any
-    scheduler to ask."""
+def test_each_proxy_stays_with_its_own_cluster_on_a_shared_master(tmp_path: Path) -> None:
+    """This holds before the clusters exist, after a master failover, and without any scheduler."""
     version = "3.5.30"
     with stand(tmp_path) as here:
-        _completed_framework(here)
+        _create_completed_framework(here)
         with (
             proxy(here.master, version, "-cluster-name=mycluster") as ours,
             proxy(here.master, version, "-cluster-name=other") as theirs,
@@ -143,9 +146,8 @@ def test_two_clusters_on_one_master_each_with_its_proxy(tmp_path: Path) -> None:
             assert [ours.end(signal.SIGINT), theirs.end(signal.SIGTERM)] == [0, 0]
 
 
-def test_a_reseed_is_followed(tmp_path: Path) -> None:
-    """A majority dies at once, and another cluster is made of the survivor: clients find there what
-    they wrote.  (How quick the reseed is decides whether the proxy is seen to wait for it.)"""
+def test_clients_find_their_keys_through_the_proxy_after_a_reseed(tmp_path: Path) -> None:
+    """The test does not check that the proxy waits, because the reseed may be too quick."""
     with (
         local_cluster(tmp_path, "-agents=3", PROBES) as here,
         proxy(here.stand.master, VERSION) as through,
@@ -168,8 +170,8 @@ def found(etcd: EtcdCluster) -> discovery.Cluster:
 
 
 def test_a_reseeded_cluster_is_followed_once_it_is_announced(tmp_path: Path) -> None:
-    """Another cluster id, announced by the scheduler: from then on nobody gets to the old members,
-    though they are alive and the front was well with them."""
+    """After the scheduler announces a new cluster ID, no client reaches the old members, although
+    they are still healthy."""
     version, servers = "3.5.30", list[Server]()
     token = "--initial-cluster-token=generation-2"
     with (
@@ -200,21 +202,21 @@ def test_a_reseeded_cluster_is_followed_once_it_is_announced(tmp_path: Path) -> 
             word.bodies.clear()
             through.daemon.wait_for_part("the cluster was replaced")
             assert through.value("who") == "new"
-            _outlives_its_front(through)
-            _leaves_nothing_when_killed(through, tmp_path / "proxy")
+            _check_front_is_restarted(through)
+            _check_front_dies_with_proxy(through, tmp_path / "proxy")
         assert "/state" not in at.asked
 
 
-def _outlives_its_front(through: Proxy) -> None:
-    """A front that is killed is started again."""
+def _check_front_is_restarted(through: Proxy) -> None:
+    """Kill the front, and wait until a new front serves."""
     pid = int(through.daemon.wait_for_part("front started").rpartition("pid=")[2])
     os.kill(pid, signal.SIGKILL)
     through.daemon.wait_for_part("the front exited with status -9")
     until(lambda: through.value("who") == "new", "another front serves")
 
 
-def _leaves_nothing_when_killed(through: Proxy, folder: Path) -> None:
-    """The front dies with the proxy, even if that had no time to end it."""
+def _check_front_dies_with_proxy(through: Proxy, folder: Path) -> None:
+    """Send SIGKILL to the proxy, and wait until its front has exited too."""
     assert processes_below(folder)
     through.end(signal.SIGKILL)
     until(lambda: processes_below(folder) == [], "the front dies, too")

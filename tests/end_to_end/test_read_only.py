@@ -1,4 +1,4 @@
-"""Tests that leave a cluster as it is, and so share one."""
+"""Tests that do not change the cluster, and can therefore share one."""
 
 import signal
 
@@ -22,16 +22,15 @@ def here(tmp_path_factory):
         yield started
 
 
-def test_constraints_decide(here):
-    """Only agents that match get a member.  One attribute has a byte in Latin-1, which Mesos
-    passes on as it is."""
+def test_members_run_only_on_agents_that_match_the_constraints(here):
+    """One attribute contains a Latin-1 byte, which Mesos passes on unchanged."""
     hosts = {member["hostname"] for member in here.members().values()}
     assert hosts == {"127.0.0.13", "127.0.0.14", "127.0.0.15"}
 
 
-def test_a_scheduler_says_where_it_is(here):
-    """`kill -USR1` ends nothing, and has the lines that a report of a stuck one needs."""
-    # Again and again, as its threads must not be read while they run.
+def test_sigusr1_dumps_the_stacks_without_stopping_the_scheduler(here):
+    """A bug report about a stuck scheduler needs these stacks."""
+    # Repeat it many times, to catch a dump that unsafely reads running threads.
     for _ in range(200):
         here.scheduler.signal(signal.SIGUSR1)
         here.scheduler.daemon.wait_for_part("(most recent call first)")
@@ -40,7 +39,7 @@ def test_a_scheduler_says_where_it_is(here):
 
 
 @needs_browser
-def test_a_scheduler_that_stands_still_is_not_taken_for_healthy(here, tmp_path):
+def test_the_dashboard_shows_a_frozen_scheduler_as_unknown(here, tmp_path):
     """Its connections stay open, as those of a machine without power do."""
     with browser(tmp_path / "profile") as window:
         scheduler = here.scheduler

@@ -1,4 +1,4 @@
-"""Clusters of the released version go on: taken over, healed, and restored from their backups."""
+"""This version takes over, heals and restores clusters that the released version created."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.requires.with_args(released_executables)
 
 
 def test_a_released_cluster_is_taken_over_healed_and_restored(tmp_path: Path) -> None:
-    """No member is touched when a new scheduler takes over; executors of the release obey it."""
+    """The takeover restarts no member, and the released executors obey the new scheduler."""
     backups = tmp_path / "backups"
     backups.mkdir()
     flags = (token_flag(tmp_path), f"-backup-url=file://{backups}")
@@ -68,8 +68,8 @@ def test_the_released_version_restores_a_backup_that_has_a_change_log(tmp_path: 
             assert keys(healthy(released)["members"][0]["clientURL"], "key-") == expected
 
 
-def test_a_released_executor_passes_over_an_order_that_it_does_not_know(tmp_path: Path) -> None:
-    """Its member serves on, and it obeys the next one."""
+def test_a_released_executor_ignores_an_unknown_command(tmp_path: Path) -> None:
+    """Its member keeps serving, and it executes the next command."""
     program = (str(released_executables() / "etcd-mesos-executor"),)
     with closing(Daemon(tmp_path, program=program)) as daemon:
         daemon.run()
@@ -83,7 +83,7 @@ def test_a_released_executor_passes_over_an_order_that_it_does_not_know(tmp_path
 @needed
 @pytest.mark.long
 def test_a_released_cluster_is_moved_to_volumes(tmp_path: Path) -> None:
-    """Member by member, on the operator's word, while the cluster serves."""
+    """The operator replaces the members one by one, while the cluster serves."""
     with mesos(tmp_path, agents=4) as real, on(tmp_path, real.master.address) as here:
         released = here.scheduler(executables=released_executables())
         healthy(released)

@@ -1,7 +1,7 @@
-"""A majority is gone: a new cluster grows from the best survivor, and of what was acknowledged
-nothing is missing but what is told.
+"""After the loss of a majority, the best survivor seeds a new cluster.
 
-In every story a writer writes until the moment quorum goes, and remembers what was acknowledged.
+Acknowledged writes may be missing only as the reseed's report says.  In every test, a client writes
+until the quorum is lost, and remembers what was acknowledged.
 """
 
 from __future__ import annotations
@@ -32,9 +32,14 @@ from tests.support.waiting import LIMIT
 
 
 @pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])
-def test_two_of_three_are_killed(tmp_path: Path, version: str) -> None:
-    """Proven by the dead: at once, under a new cluster id.  The dry run and the history say so, and
-    what the survivor had is kept aside."""
+def test_losing_two_of_three_members_reseeds_from_the_survivor(
+    tmp_path: Path, version: str
+) -> None:
+    """The deaths prove the quorum loss, so the reseed starts at once.
+
+    The cluster gets a new ID, the history has the reseed, and the survivor's old data is kept
+    aside.
+    """
     with cluster(tmp_path, QUICK_RESEED, version=version) as here:
         before = here.stats()
         assert "quorum is not lost" in ctl(
@@ -57,9 +62,10 @@ def test_two_of_three_are_killed(tmp_path: Path, version: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.30"])
-def test_four_of_five_are_killed(tmp_path: Path, version: str) -> None:
-    """Then five again, by ordinary healing, with all that the survivor had, and all that clients
-    wrote meanwhile."""
+def test_losing_four_of_five_members_reseeds_and_regrows_to_five(
+    tmp_path: Path, version: str
+) -> None:
+    """The cluster keeps the survivor's data, and the writes that arrive while it regrows."""
     with cluster(tmp_path, QUICK_RESEED, size=5, version=version) as here:
         gone = ["etcd-1", "etcd-2", "etcd-4", "etcd-5"]
         with here.writing():
@@ -76,7 +82,7 @@ def test_four_of_five_are_killed(tmp_path: Path, version: str) -> None:
 
 @pytest.mark.long
 def test_a_survivor_that_was_restarted_without_quorum_is_measured_on_a_copy(tmp_path: Path) -> None:
-    """It answers no client, so there is no live snapshot; the data itself is not changed."""
+    """The survivor serves no client, so it gives no live snapshot.  Its data is not changed."""
     with cluster(tmp_path, QUICK_RESEED) as here:
         scheduler = here.scheduler.daemon.process.pid
         with here.writing(), stopped(scheduler):
@@ -91,8 +97,10 @@ def test_a_survivor_that_was_restarted_without_quorum_is_measured_on_a_copy(tmp_
 
 @pytest.mark.long
 def test_a_full_survivor_becomes_the_seed(tmp_path: Path) -> None:
-    """NOSPACE: it refuses writes and gives its snapshot; the alarm goes with the data, and is the
-    operator's to disarm."""
+    """With NOSPACE, the survivor rejects writes but still gives a snapshot.
+
+    The new cluster inherits the alarm, which the operator must disarm.
+    """
     with cluster(tmp_path, QUICK_RESEED, "-etcd-option=quota-backend-bytes=2000000") as here:
         with here.writing():
             fill(here.urls["etcd-3"])
@@ -108,7 +116,7 @@ def test_a_full_survivor_becomes_the_seed(tmp_path: Path) -> None:
 
 
 def fill(client_url: str) -> None:
-    """Write until the store takes no more."""
+    """Write until etcd rejects a write."""
     with suppress(ConnectionError):
         for _ in range(100):
             put(client_url, "big", "x" * 100_000)
@@ -116,20 +124,19 @@ def fill(client_url: str) -> None:
 
 
 def make_room(client_url: str) -> None:
-    """As an operator would; what is old was compacted when revisions were raised."""
+    """Defragment and disarm all alarms.  The revision bump has already compacted the history."""
     call(client_url, "/v3/maintenance/defragment", {})
     for alarm in call(client_url, "/v3/maintenance/alarm", {}).get("alarms", ()):
         call(client_url, "/v3/maintenance/alarm", {"action": "DEACTIVATE", **alarm})
 
 
 @pytest.mark.long
-def test_the_best_survivors_disk_is_bad(tmp_path: Path) -> None:
-    """Nothing can be written to it any more: an older member becomes the seed only when the
-    operator names it.  The writes that only the best one had are reported as missing."""
+def test_an_older_survivor_becomes_the_seed_only_if_the_operator_names_it(tmp_path: Path) -> None:
+    """The best survivor's disk is unwritable.  Writes that only it had are reported as missing."""
     with cluster(tmp_path, QUICK_RESEED, size=5) as here:
         (here.sandbox("etcd-4") / "reseed").write_text("where a folder has to be")
         with here.writing("etcd-1", "etcd-2", "etcd-3", "etcd-4") as writer:
-            # The others are a quorum without etcd-5, which stands still until it is held.
+            # The others keep a quorum without etcd-5, which is suspended until it is held.
             with stopped(here.etcd("etcd-5")):
                 least = highest_acknowledged(here) + 20
                 until(lambda: here.stats()["highest_revision"] > least, "etcd-5 is behind")
@@ -146,15 +153,15 @@ def test_the_best_survivors_disk_is_bad(tmp_path: Path) -> None:
         until(lambda: "etcd-4" not in here.members(), "etcd-4 is of the past")
 
 
-def test_the_old_majority_comes_back_before_the_seed_starts(tmp_path: Path) -> None:
-    """The holds are released and nothing was reseeded; every etcd serves the same cluster again."""
+def test_a_reseed_is_cancelled_if_the_majority_returns_before_seeding(tmp_path: Path) -> None:
+    """The holds are released, and the same members serve the same cluster again."""
     with cluster(tmp_path, QUICK_RESEED, size=5, mesos=QUICK_TO_LOSE) as here:
         before, lost = here.members(), ["etcd-1", "etcd-2", "etcd-3"]
         agents = [before[name]["hostname"] for name in lost]
         away = [here.etcd(name) for name in lost]
         held = here.etcd("etcd-5")
         with here.writing() as writer:
-            # While its executor stands still, nobody knows whether etcd-4 is held.
+            # While its executor is suspended, etcd-4 cannot confirm the hold.
             with stopped(here.etcd("etcd-4"), here.executor("etcd-4")):
                 with stopped(*away):
                     for agent in agents:
@@ -173,16 +180,18 @@ def test_the_old_majority_comes_back_before_the_seed_starts(tmp_path: Path) -> N
 
 
 @pytest.mark.long
-def test_two_of_three_hosts_go_out_of_reach_and_come_back(tmp_path: Path) -> None:
-    """Reseeded after the time-out, once Mesos has given them up; then the old members are shut out
-    and stopped, and not one byte of theirs gets into the new cluster."""
+def test_an_unreachable_majority_that_returns_after_a_reseed_is_stopped(tmp_path: Path) -> None:
+    """The reseed starts after the timeout, once Mesos has marked the agents unreachable.
+
+    No later write to the old members reaches the new cluster.
+    """
     with cluster(tmp_path, QUICK_RESEED, mesos=QUICK_TO_LOSE) as here:
         hosts = {name: here.members()[name]["hostname"] for name in ("etcd-1", "etcd-2")}
         etcds = [here.etcd(name) for name in hosts]
         with here.writing() as writer:
             with stopped(*etcds, *(here.executor(name) for name in hosts)):
                 began = time.monotonic()
-                # One host is cut off, the other one stands still.
+                # One host is cut off, and the other is suspended.
                 here.stand.inject("agent/lose", agent=hosts["etcd-1"])
                 here.stand.inject("agent/pause", agent=hosts["etcd-2"])
                 writer.stop()
@@ -201,14 +210,16 @@ def test_two_of_three_hosts_go_out_of_reach_and_come_back(tmp_path: Path) -> Non
         assert keys(url, at_the_old_one.prefix) == {}
 
 
-def test_every_etcd_is_killed_then_every_executor_and_then_every_disk(tmp_path: Path) -> None:
-    """The first ends in a restart in place, the second in new tasks on the data that is there, and
-    only the third in `lost`; nothing is bootstrapped."""
+def test_a_cluster_is_lost_only_when_all_its_data_is_gone(tmp_path: Path) -> None:
+    """Killed etcds restart in place, and killed executors restart in new tasks with their data.
+
+    Only the loss of all disks makes the cluster `lost`, and no empty cluster is bootstrapped.
+    """
     with cluster(tmp_path, f"-reseed-timeout={LIMIT:g}") as here:
         before = here.stats()
         with here.writing():
             here.kill_etcds("etcd-1", "etcd-2", "etcd-3")
-            # It may be over before anybody asks: /events has what was.
+            # The outage may end before the next poll, so look for it in the events.
             until(lambda: "healthy -> degraded" in here.ctl("events"), "it is noticed")
             here.healthy()
             here.kill_executors("etcd-1", "etcd-2", "etcd-3")

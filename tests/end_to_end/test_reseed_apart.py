@@ -1,5 +1,4 @@
-"""Who cannot be seen may serve all the same: what happens when a majority, or the scheduler, is
-parted from the rest."""
+"""Reseeds during network partitions, in which unreachable members may still be serving."""
 
 from __future__ import annotations
 
@@ -31,10 +30,12 @@ pytestmark = pytest.mark.long
 PARTED = ("etcd-1", "etcd-2")
 
 
-def test_a_majority_that_is_parted_and_serves(tmp_path: Path) -> None:
-    """By the policy `proven` nothing is begun.  By `timeout` it is, once Mesos has given them up,
-    and a second cluster is said to be possible, which there is; it is stopped when it comes back,
-    and what was written to it is missing and told."""
+def test_a_partitioned_majority_is_reseeded_only_with_policy_timeout(tmp_path: Path) -> None:
+    """The policy `proven` starts no reseed.
+
+    The policy `timeout` does, and warns of a second cluster.  That cluster is stopped when it
+    returns, and its writes are reported as missing.
+    """
     with (
         other_network() as elsewhere,
         cluster(tmp_path, QUICK_RESEED, *PROVEN, mesos=QUICK_TO_LOSE) as here,
@@ -83,7 +84,7 @@ PROVEN = ("-reseed-policy=proven",)
 def put_elsewhere(
     here: Cluster, elsewhere: tuple[str, ...], old: Writer, seconds: float = PATIENCE
 ) -> bool:
-    """Whether a write is acknowledged by those that were parted."""
+    """Write to the partitioned members, and return whether they acknowledged the write."""
     key = f"{old.prefix}{len(old.acknowledged)}"
     etcdctl = str(binary(here.version, "etcdctl"))
     endpoints = ",".join(here.urls[name] for name in PARTED)
@@ -95,8 +96,8 @@ def put_elsewhere(
     return done.returncode == 0
 
 
-def test_an_executor_that_does_not_confirm_the_hold(tmp_path: Path) -> None:
-    """It is ended by SHUTDOWN.  It has the newest data, so it is restarted and becomes the seed."""
+def test_an_executor_that_does_not_confirm_the_hold_is_shut_down(tmp_path: Path) -> None:
+    """Its member has the newest data, so it is restarted and becomes the seed."""
     with cluster(tmp_path, QUICK_RESEED, size=5) as here:
         with here.writing("etcd-1", "etcd-2", "etcd-3", "etcd-5") as writer:
             deaf = [here.executor("etcd-5"), here.etcd("etcd-5")]
@@ -117,9 +118,11 @@ def test_an_executor_that_does_not_confirm_the_hold(tmp_path: Path) -> None:
         assert "etcd-4" not in here.members()
 
 
-def test_a_scheduler_that_is_cut_off_from_four_of_five(tmp_path: Path) -> None:
-    """It cannot reach them, and in the end Mesos cannot either; but the fifth names a leader.  So
-    nobody is held and nothing is changed; and all is well when they are seen again."""
+def test_a_scheduler_cut_off_from_four_of_five_members_does_not_reseed(tmp_path: Path) -> None:
+    """Mesos cannot reach the four either, but the fifth member reports a leader.
+
+    So no member is held, and the cluster is healthy again when the partition heals.
+    """
     with (
         other_network() as elsewhere,
         cluster(tmp_path, QUICK_RESEED, size=5, mesos=QUICK_TO_LOSE) as here,
@@ -147,7 +150,8 @@ def test_a_scheduler_that_is_cut_off_from_four_of_five(tmp_path: Path) -> None:
             assert (reseed_stage(here), said["quorum_lost_at"], said["generation"]) == ("", "", 1)
             for name in cut:
                 here.stand.inject("agent/return", agent=before[name]["hostname"])
-            # First Mesos: whoever is out of its reach when a quorum is seen again is replaced.
+            # Reconnect Mesos first.  Once the scheduler sees a quorum again, it replaces members
+            # that Mesos cannot reach.
             until(
                 lambda: "member_unreachable" not in here.scheduler.reasons(), "Mesos reaches them"
             )

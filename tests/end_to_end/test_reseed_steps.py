@@ -1,8 +1,7 @@
-"""What is under way when a quorum goes, or a scheduler: every step of the plan, and changes of
-etcd's list in flight.
+"""A reseed survives a scheduler kill at each step, and membership changes that are in progress.
 
-Each step of the plan is waited for where it cannot go on: the executor stands still, or the
-member's etcd waits at a gate before it starts.
+To catch a step, the tests block it: they suspend the executor, or make the member's etcd wait at a
+gate before it starts.
 """
 
 from __future__ import annotations
@@ -31,16 +30,17 @@ from tests.end_to_end.stand import on_each_etcd, until
 
 @pytest.mark.long
 @on_each_etcd
-def test_the_scheduler_is_killed_after_every_step(tmp_path: Path, version: str) -> None:
-    """Each time the next one goes on where the last one ended: one new cluster, of the one
-    snapshot."""
+def test_a_reseed_completes_despite_a_scheduler_kill_at_every_step(
+    tmp_path: Path, version: str
+) -> None:
+    """Each scheduler resumes at the same step, so there is only one reseed."""
     with cluster(tmp_path, QUICK_RESEED, version=version) as here:
         gate = Gate(here.sandbox("etcd-3"))
         with stopped(here.executor("etcd-3")):
             with here.writing():
                 here.destroy("etcd-1", "etcd-2")
             killed_while(here, "measuring")
-            # Nobody answers any more, so its data have to be copied, too.
+            # Without its etcd, the survivor's data must be copied, which adds that step.
             here.kill_etcds("etcd-3")
             killed_while(here, "holding")
         killed_while(here, "copying")
@@ -56,7 +56,7 @@ def test_the_scheduler_is_killed_after_every_step(tmp_path: Path, version: str) 
 
 
 def killed_while(here: Cluster, stage: str) -> None:
-    """The scheduler is, in that stage, and the next one takes over in it."""
+    """Kill the scheduler in `stage`, and assert that the next scheduler resumes in that stage."""
     until(lambda: reseed_stage(here) == stage, stage, 0.02)
     epoch = here.stand.record()["epoch"]
     here.restart_scheduler()
@@ -66,7 +66,7 @@ def killed_while(here: Cluster, stage: str) -> None:
 
 
 class HeldWrites:
-    """Each write of the record waits until it is let through."""
+    """Holds the record's lock, so that each save blocks until `let_one_through` is called."""
 
     def __init__(self, here: Cluster, lock: TextIO) -> None:
         self._record, self._lock = here.stand.file, lock
@@ -92,9 +92,11 @@ class HeldWrites:
 
 
 @pytest.mark.long
-def test_quorum_goes_while_a_dead_member_is_removed(tmp_path: Path) -> None:
-    """The removal is proposed and cannot be committed: the survivor has it in its log, and nobody
-    knows what became of it.  That one is no quorum either way."""
+def test_quorum_loss_during_a_member_removal_is_reseeded(tmp_path: Path) -> None:
+    """The survivor's log has the uncommitted removal, whose outcome is unknown.
+
+    The survivor alone is not a quorum in either configuration.
+    """
     with cluster(tmp_path, QUICK_RESEED) as here:
         lead(here, "etcd-3")
         with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
@@ -102,7 +104,7 @@ def test_quorum_goes_while_a_dead_member_is_removed(tmp_path: Path) -> None:
             here.destroy("etcd-1")
             while not removing(here.stand.record()):
                 writes.await_one()
-                # etcd is asked as soon as that is on record.
+                # The scheduler calls etcd as soon as it has saved the removal.
                 with stopped(here.etcd("etcd-2")):
                     writes.let_one_through()
                     if removing(here.stand.record()):
@@ -118,9 +120,13 @@ def removing(record: Mapping[str, Any]) -> bool:
 
 @pytest.mark.long
 @on_each_etcd
-def test_quorum_goes_while_a_learner_learns(tmp_path: Path, version: str) -> None:
-    """It has all that the leader has, and names that one for ever, though it stepped down: it is
-    held like the others, and the survivor that votes is the seed."""
+def test_quorum_loss_while_a_learner_joins_reseeds_from_the_voter(
+    tmp_path: Path, version: str
+) -> None:
+    """The learner is up to date, and keeps reporting a leader that has stepped down.
+
+    It is held like the other members, but does not become the seed.
+    """
     with cluster(tmp_path, QUICK_RESEED, version=version) as here:
         lead(here, "etcd-3")
         with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
@@ -140,7 +146,7 @@ def test_quorum_goes_while_a_learner_learns(tmp_path: Path, version: str) -> Non
 
 
 def learner(here: Cluster) -> tuple[str, str]:
-    """Name and client URL of the one whose etcd is being started."""
+    """Return the name and client URL of the joining learner, or two empty strings."""
     for member in here.stand.record()["members"]:
         if member["role"] == "learner" and member["step"] == "joining":
             return member["name"], f"http://{member['host']}:{member['client_port']}"
@@ -148,7 +154,7 @@ def learner(here: Cluster) -> tuple[str, str]:
 
 
 def learns(client_url: str) -> bool:
-    """Whether it follows a leader as a learner."""
+    """Return whether the member is a learner that knows a leader."""
     try:
         said = status(client_url)
     except OSError:

@@ -1,7 +1,7 @@
-"""A majority is lost with its disks while the survivor lags: the change log has what it lacks.
+"""After the loss of a majority, the change log supplies the writes that a lagging survivor lacks.
 
-The cluster has TLS and users, and takes 200 writes a second.  The result is compared with what the
-clients were told, and with what the lost leader had.
+The cluster has TLS and users, and takes 200 writes a second.  The result is compared with the
+acknowledged writes, and with the lost leader's data.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from tests.end_to_end.writer import Writer
 from tests.support.age_keys import Key
 
 LAG = 1000
-"""Writes while the survivor is frozen.  It still gets the 512 messages that were on their way."""
+"""The number of writes while the survivor is frozen.  It still gets 512 in-flight messages."""
 
 
 class Accident:
-    """One follower is to survive; clients use only the other two members."""
+    """The loss of all members but one follower.  Clients use only the two that will be lost."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -52,7 +52,7 @@ class Accident:
         self.cluster.destroy(*self.doomed)
 
     def _reseeded(self) -> tuple[dict[str, Any], int]:
-        """What is told of the reseed, and the newest revision that the follower reported before."""
+        """Wait for the reseed.  Return its report, and the change log's last revision before it."""
         followed = [0]
 
         def reseeds() -> list[dict[str, Any]]:
@@ -64,13 +64,16 @@ class Accident:
         return until(reseeds, "the reseed")[0], max(followed)
 
     def check(self, writer: Writer, seen: State, backup: str = "") -> None:
-        """`seen` is the lost cluster at a revision that the follower had seen."""
+        """Assert that the reseed recovered the logged writes, and reported that.
+
+        `seen` is the lost cluster's state at a revision that the change log had received.
+        """
         scheduler = self.cluster.scheduler
         told, followed = self._reseeded()
         with self.cluster.client(self.survivor["name"]) as client:
             missing, found = writer.missing(client), state_of(client, 0)
             check_leases(client, found, writer)
-            if not told["bump"]:  # which compacts the history
+            if not told["bump"]:  # a bump compacts the history
                 assert state_of(client, seen.revision) == seen
         print(f"lost {len(missing)} of {len(writer.acknowledged)} writes; {told['text']}")
         assert [one for one in missing if one.revision <= max(followed, seen.revision)] == []
@@ -130,7 +133,7 @@ def test_the_next_scheduler_recovers_the_stored_writes(tmp_path: Path, version: 
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_backup_with_the_log_replaces_a_failed_extension(tmp_path: Path) -> None:
-    """A folder is in the place of the extended snapshot."""
+    """The extension fails because a folder occupies the path of the extended snapshot."""
     with logged_cluster(tmp_path, "3.5.30", None) as cluster:
         accident = Accident(cluster)
         sandbox = cluster.sandbox(accident.survivor["name"])

@@ -1,7 +1,7 @@
-"""Clusters made from backups: one that was lost entirely, and new ones.
+"""Backups restore a lost cluster, and bootstrap new clusters.
 
-What was in the backup is there afterwards, every key and every lease, under a new cluster id and
-beyond every revision that was given out before.
+The restored cluster has every key and lease of the backup, and a new cluster ID.  If its etcd can
+bump revisions, they exceed all earlier ones.
 """
 
 from __future__ import annotations
@@ -23,8 +23,11 @@ BUMP = 1_000_000_000
 
 
 def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
-    """Only when it is lost, from an HTTP server that wants credentials; the dry run says what will
-    be, the history what was, and no secret or address shows anywhere."""
+    """The backup is on an HTTP server that requires credentials.
+
+    A cluster that is not lost is not restored.  The dry run and the history name the backup, and no
+    secret is leaked.
+    """
     (tmp_path / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
     with (
         file_server(tmp_path / "server") as server,
@@ -48,13 +51,13 @@ def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
         assert f"restored from {name}" in said.splitlines()[-1]
         told = restored(here, before)
         assert (told["source"], told["bump"], told["by_operator"]) == (name, 0, True)
-        assert told["past"] == []  # nothing is left of them
+        assert told["past"] == []  # the former members left no data
         assert f"restored from {name}" in here.ctl("events")
         nothing_secret(here)
 
 
 def nothing_secret(here: Cluster) -> None:
-    """Credentials never leave the scheduler, and the address of the snapshot only in a message."""
+    """Assert that no status, record or log contains the credentials or the snapshot's URL."""
     shown = {
         "the master's state": get(here.stand.master, "/state")[1],
         "stats": json.dumps(here.stats()),
@@ -69,9 +72,8 @@ def nothing_secret(here: Cluster) -> None:
 
 
 @pytest.mark.long
-def test_a_damaged_newest_backup_is_refused_by_its_name(tmp_path: Path) -> None:
-    """The one before it is used only when that is allowed; schedulers that are killed on the way
-    change nothing of what comes of it."""
+def test_a_damaged_newest_backup_is_reported_and_skipped_only_on_request(tmp_path: Path) -> None:
+    """-older restores the previous backup, even if the scheduler is killed at each stage."""
     with cluster_with_keys(tmp_path, size=1) as here:
         good = here.back_up()
         newest = here.back_up()
@@ -95,23 +97,22 @@ def test_a_damaged_newest_backup_is_refused_by_its_name(tmp_path: Path) -> None:
 
 
 def has_reached(here: Cluster, stage: str) -> bool:
-    """Whether the restore is at that stage, or finished: the stage may pass unseen."""
+    """Return whether the restore is at `stage`, or has finished: polling may miss the stage."""
     record = here.stand.record()
     restore = record["restore"]
     return bool(record["restores"]) or (restore is not None and restore["stage"] == stage)
 
 
 def damage(snapshot: Path) -> None:
-    """One byte is another."""
+    """Flip one bit in the middle of the snapshot."""
     content = bytearray(snapshot.read_bytes())
     content[len(content) // 2] ^= 1
     snapshot.write_bytes(content)
 
 
 @pytest.mark.long
-def test_new_clusters_are_made_from_what_there_is(tmp_path: Path) -> None:
-    """The newest backup, a snapshot file, and a data directory saved from a sandbox; once, and
-    never when it is damaged."""
+def test_a_new_cluster_starts_from_a_backup_snapshot_or_data_directory(tmp_path: Path) -> None:
+    """-restore-from takes effect only once, and rejects a damaged snapshot."""
     with cluster_with_keys(tmp_path, size=1) as here:
         here.back_up()
         saved = saved_from(here, tmp_path)
@@ -144,7 +145,7 @@ def newest(here: Cluster) -> str:
 
 
 def saved_from(here: Cluster, folder: Path) -> tuple[Path, Path]:
-    """A snapshot, and a copy of the data directory, as an operator would save them."""
+    """Save a snapshot and a copy of the data directory, and return their paths."""
     [member] = here.stats()["members"]
     snapshot, data = folder / "snapshot.db", folder / "saved-data"
     here.etcdctl("snapshot", "save", str(snapshot))
@@ -153,8 +154,7 @@ def saved_from(here: Cluster, folder: Path) -> tuple[Path, Path]:
 
 
 @pytest.mark.long
-def test_a_lost_cluster_is_restored_without_being_asked(tmp_path: Path) -> None:
-    """-restore-policy=auto: from loss to health without a word."""
+def test_restore_policy_auto_restores_a_lost_cluster(tmp_path: Path) -> None:
     with cluster_with_keys(tmp_path, "-restore-policy=auto") as here:
         name = here.back_up()
         before = here.stats()

@@ -1,5 +1,4 @@
-"""A scheduler killed with -9 at any moment and started again: the cluster neither notices nor
-forgets."""
+"""A scheduler can be killed at any moment without disturbing the cluster or losing its state."""
 
 from __future__ import annotations
 
@@ -18,11 +17,11 @@ from tests.end_to_end.stand import get, processes_below, until
 Record = Mapping[str, Any]
 
 
-def test_killed_while_bootstrapping_and_when_healthy(tmp_path: Path) -> None:
-    """The same framework, and, once they were launched, the same tasks and processes.
+def test_kills_during_and_after_bootstrap_keep_the_framework_and_members(tmp_path: Path) -> None:
+    """Tasks that were launched keep their processes.
 
-    Killed between the record and the launch, it may be that nothing was launched: then that attempt
-    is given up, and another one is made.
+    If the kill comes between saving the record and the launch, that attempt is abandoned and the
+    next scheduler tries again.
     """
     with stand(tmp_path) as here:
         first = here.scheduler()
@@ -44,7 +43,7 @@ def test_killed_while_bootstrapping_and_when_healthy(tmp_path: Path) -> None:
         told = json.loads(get(fourth.admin, "/v1/events")[1])["events"]
         phases = [event["about"]["phase"] for event in told if "phase" in event["about"]]
         assert phases[0] == "bootstrapping"
-        assert phases.count("healthy") == 2  # the third one's, and its own
+        assert phases.count("healthy") == 2  # from the third and the fourth scheduler
         after = here.record()
         assert here.etcds(*gang) == pids
         assert here.frameworks() == [before["framework_id"]] == [after["framework_id"]]
@@ -76,12 +75,12 @@ STEPS: Mapping[str, Callable[[Record], bool]] = {
     "joining": _step("joining"),
     "promoting": _change("promote"),
 }
-"""Of a replacement, as the record tells them, in their order."""
+"""The steps of a replacement in order, each with a condition that detects it in the record."""
 
 
 @pytest.mark.long
-def test_killed_after_each_step_of_a_replacement(tmp_path: Path) -> None:
-    """Each change is finished or undone once, by the next one; survivors are not touched."""
+def test_a_replacement_completes_after_a_kill_at_any_step(tmp_path: Path) -> None:
+    """The next scheduler finishes or undoes each change once, and restarts no other member."""
     with stand(tmp_path) as here:
         scheduler = here.scheduler()
         healthy(scheduler)
@@ -103,15 +102,15 @@ def test_killed_after_each_step_of_a_replacement(tmp_path: Path) -> None:
             assert here.etcds(*stay) == pids, step
             new = f"etcd-{here.record()['next_member'] - 1}"
             assert listed(here, scheduler) == sorted([*stay, new]), step
-            # The place of one that was added and not launched is lost with its scheduler's offers.
+            # A member that was added but not launched loses its offer when the scheduler dies.
             skipped = here.record()["next_member"] - 1 - number
             assert skipped == 0 or (skipped == 1 and step in ("adding", "launching")), step
         assert here.frameworks() == [framework]
 
 
 @pytest.mark.long
-def test_uninstalled(tmp_path: Path) -> None:
-    """Killed in the middle, it goes on; at the end no task, no framework and no record is left."""
+def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Path) -> None:
+    """No task, framework or record remains."""
     with stand(tmp_path) as here:
         first = here.scheduler()
         healthy(first)

@@ -1,4 +1,4 @@
-"""Somebody has deleted keys of a living cluster, and they are wanted back."""
+"""Keys that were deleted by mistake are restored in a running cluster."""
 
 from __future__ import annotations
 
@@ -20,10 +20,12 @@ COUNT, AT_ONCE = 10_000, 100
 HALF = f"/orders/{COUNT // 2:05}"
 
 
-def test_deleted_keys_come_back(tmp_path: Path) -> None:
-    """First those below a prefix, while the cluster serves; then the whole cluster is set back, and
-    back again.  A watch that was open all the time has seen what changed, or is told to start over,
-    and clients of the proxy keep their address."""
+def test_deleted_keys_are_restored_by_prefix_and_by_an_undoable_rollback(tmp_path: Path) -> None:
+    """An open watch sees the keys of the prefix return, and gets a compaction error after the
+    rollback.
+
+    The proxy's clients keep using the same address.
+    """
     flags = ("-agents=3", f"-backup-url=file://{tmp_path}/backups", PROBES)
     with (
         local_cluster(tmp_path, *flags) as here,
@@ -77,7 +79,7 @@ def write(keys: KeyClient) -> None:
 
 
 def put(through: Proxy) -> float:
-    """A key outside of all that is counted, for a watch that may not have begun."""
+    """Write a key that is not counted, to find out whether the watch has started."""
     return through.put("/orders/seen", "yes")
 
 
@@ -87,14 +89,14 @@ def delete_half(through: Proxy) -> None:
 
 
 def count(through: Proxy) -> int:
-    """How many of the keys there are; -1 without an answer."""
+    """Return the number of order keys, or -1 if etcd does not respond."""
     asked = ("get", "/orders/0", "/orders/:", "--count-only", "--write-out=fields")
     lines = through.etcdctl(*asked).stdout.splitlines()
     return next((int(line.split(" : ")[1]) for line in lines if line.startswith('"Count"')), -1)
 
 
 def all_seen(seen: Path) -> tuple[int, int] | None:
-    """How many of the keys were deleted, and how many came back; None while some are missing."""
+    """Return the watch's numbers of deletes and puts, or None while events are missing."""
     lines = seen.read_text().splitlines()
     of = [kind for kind, key in pairwise(lines) if key.startswith("/orders/0")]
     found = of.count("DELETE"), of.count("PUT")

@@ -24,12 +24,12 @@ SMALL = ("-sandbox-cpu-limit=0.5", "-sandbox-mem-limit=256", "-sandbox-disk-limi
 SIZE = 3
 
 HELD = 45
-"""Seconds.  Schedulers that hold what they cannot use do so for longer; others need few."""
+"""The time limit for placement, in seconds.  A scheduler that hoards offers would exceed it."""
 
 
 @contextmanager
 def agents(folder: Path, *resources: str) -> Iterator[Stand]:
-    """Agents with these resources; `PORT+9` is a port that is free there."""
+    """Start an agent for each of `resources`, in which `PORT+0` to `PORT+9` are free ports."""
     with block_of_ports() as first:
         flags = {}
         for n, text in enumerate(resources):
@@ -54,7 +54,7 @@ def hosts(scheduler: Scheduler) -> list[str]:
 
 @pytest.mark.long
 def test_clusters_that_start_together_all_come_up(tmp_path: Path) -> None:
-    """Each wants three whole agents at the same moment, and there are four."""
+    """Each of four clusters needs offers from three of the four agents at the same time."""
     with agents(tmp_path, *["cpus:2;mem:1024;disk:2048;ports:[PORT+0-PORT+9]"] * 4) as stand:
         started = [cluster(stand, f"c{n}", *SMALL) for n in range(4)]
         began = time.monotonic()
@@ -65,7 +65,7 @@ def test_clusters_that_start_together_all_come_up(tmp_path: Path) -> None:
 
 
 def test_a_member_is_replaced_beside_a_cluster_that_finds_no_room(tmp_path: Path) -> None:
-    """Who lacks a fifth agent gives the other four back at once: they are there for others."""
+    """The scheduler that lacks a fifth agent declines the other four offers at once."""
     with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4) as stand:
         serving = cluster(stand, "serving", *SMALL)
         healthy(serving)
@@ -81,8 +81,8 @@ def test_a_member_is_replaced_beside_a_cluster_that_finds_no_room(tmp_path: Path
         healthy(serving)
 
 
-def test_a_quota_that_just_holds_the_members_is_named(tmp_path: Path) -> None:
-    """Mesos offers all of it on one agent, and nothing else, for as long as one waits."""
+def test_status_names_a_role_quota_that_is_too_tight_for_placement(tmp_path: Path) -> None:
+    """Mesos offers the whole quota on one agent, and nothing else while that offer is held."""
     with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 3) as stand:
         limits = {"cpus": {"value": 1.5}, "mem": {"value": 768}}
         update = {"quota_configs": [{"role": "etcd", "limits": limits}]}
@@ -113,10 +113,10 @@ PARTLY = "cpus(etcd):0.2;cpus:0.5;mem(etcd):100;mem:400;disk:1024;ports(etcd):[P
     ],
     ids=["reserved for its role", "partly reserved", "fractions and several port ranges"],
 )
-def test_members_run_on_whatever_pieces_agents_offer(
+def test_members_run_on_reserved_fractional_and_fragmented_resources(
     tmp_path: Path, resources: str, flags: tuple[str, ...], taken: Mapping[str, float]
 ) -> None:
-    """Each takes what the limits say, of all roles and ranges together, and two ports."""
+    """Each member uses two ports and exactly its limits, summed over all roles."""
     with agents(tmp_path, *[resources] * 3) as stand:
         healthy(cluster(stand, "pieces", *flags))
         for agent in json.loads(get(stand.master, "/slaves")[1])["slaves"]:
@@ -127,24 +127,24 @@ def test_members_run_on_whatever_pieces_agents_offer(
 
 
 def ports(text: str) -> set[int]:
-    """Mesos' text `[1-2, 5-5]`."""
+    """Parse Mesos port ranges such as `[1-2, 5-5]`."""
     ranges = [part.split("-") for part in text.strip("[]").split(",")]
     return {port for begin, end in ranges for port in range(int(begin), int(end) + 1)}
 
 
 @pytest.mark.long
 def test_machines_that_go_down_for_maintenance_get_no_member(tmp_path: Path) -> None:
-    """Not even while there is no other place; once they are off the schedule they do.
+    """This holds even if no other agent has room, until the maintenance is cancelled.
 
-    A member leaves in time, though Mesos makes no inverse offer for an agent that is deactivated,
-    and takes back what others it made whenever the schedule is posted again.
+    A member leaves in time, although Mesos sends no inverse offer for a deactivated agent, and
+    rescinds its inverse offers whenever the schedule is posted again.
     """
     with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4) as stand:
         schedule(stand.master, {"127.0.0.11": 60, "127.0.0.12": -60})
         scheduler = cluster(stand, "spared", *SMALL)
         said = "there was room for only 2 of 3 members (2 agents excluded by maintenance)"
         until(lambda: said in scheduler.stats()["why"], "it says what is missing")
-        # A machine that goes down in two hours is the last to be taken.
+        # A machine that goes down in two hours is chosen last.
         schedule(stand.master, {"127.0.0.11": 7200})
         healthy(scheduler)
         assert hosts(scheduler) == ["127.0.0.12", "127.0.0.13", "127.0.0.14"]
@@ -162,7 +162,7 @@ def test_machines_that_go_down_for_maintenance_get_no_member(tmp_path: Path) -> 
 
 
 def schedule(master: str, starts: Mapping[str, float]) -> None:
-    """Maintenance of these machines, for an hour from so many seconds from now on."""
+    """Schedule an hour of maintenance for each host.  `starts` has its delay in seconds."""
 
     def window(host: str, seconds: float) -> dict[str, Any]:
         start = {"nanoseconds": int((time.time() + seconds) * 1e9)}

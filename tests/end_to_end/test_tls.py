@@ -1,5 +1,4 @@
-"""A cluster with TLS: nobody without a certificate is answered, and it heals as any other one,
-with etcd's users on."""
+"""A cluster with TLS and users rejects clients without a certificate, and heals like any other."""
 
 from __future__ import annotations
 
@@ -41,8 +40,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_nobody_without_a_certificate_is_answered(cluster) -> None:
-    """Neither in the clear, nor by who merely trusts the authority; nor are peers by clients."""
+def test_members_reject_connections_without_the_right_certificate(cluster) -> None:
+    """Plain HTTP and anonymous TLS both fail, and the peer port rejects a client's certificate."""
     authority = f"{cluster.folder}/run/tls/ca.crt"
     nobody = ssl.create_default_context(cafile=authority)
     client = ssl.create_default_context(cafile=authority)
@@ -58,7 +57,7 @@ def test_nobody_without_a_certificate_is_answered(cluster) -> None:
 
 
 def version_status(host: str, port: int, context: ssl.SSLContext | None) -> int | None:
-    """The status of GET /version; None when the connection is refused or cut."""
+    """Return the status of GET /version, or None if the connection is refused or closed."""
     if context is None:
         connection = http.client.HTTPConnection(host, port, timeout=20)
     else:
@@ -73,7 +72,7 @@ def version_status(host: str, port: int, context: ssl.SSLContext | None) -> int 
 
 
 def test_no_private_key_is_in_a_sandbox(cluster) -> None:
-    """Agents show those to whoever may read logs."""
+    """Agents serve sandbox files to every user who may read logs."""
     found = [
         path
         for path in (cluster.folder / "run" / "mesos").rglob("*")
@@ -83,8 +82,10 @@ def test_no_private_key_is_in_a_sandbox(cluster) -> None:
 
 
 def test_applications_find_the_cluster_and_need_no_certificate_behind_a_proxy(cluster) -> None:
-    """The library shows the application's, the proxy its own; neither needs one of etcd's users to
-    find the members."""
+    """The library presents the application's certificate, and the proxy presents its own.
+
+    Neither needs an etcd user to find the members.
+    """
     files = cluster.tls.files
 
     def with_all_members() -> discovery.Cluster | None:
@@ -125,7 +126,7 @@ def _tcp_front_serves_all_clients(cluster) -> None:
 
 
 def test_a_backup_is_taken(cluster) -> None:
-    """Through the member's executor, as its member."""
+    """The executor takes the snapshot with its member's certificate."""
     assert "is complete" in cluster.ctl("backup", "now", "-wait")
 
 
@@ -145,7 +146,7 @@ def test_the_members_are_compared_and_a_backup_passes_its_drill(cluster) -> None
 
 
 def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None:
-    """The new ones have certificates of their own, and the data is there."""
+    """The new members get their own certificates, and the data is kept."""
     first, *_ = list(cluster.members())
     cluster.destroy(first)
     cluster.healthy(without=[first])
@@ -155,8 +156,7 @@ def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None
     assert cluster.value("key") == "kept"
 
 
-def test_a_cluster_is_restored_from_its_backup(cluster) -> None:
-    """When all data is gone."""
+def test_a_lost_cluster_is_restored_from_its_backup(cluster) -> None:
     gone = list(cluster.members())
     cluster.lose()
     cluster.ctl("restore", "-wait")

@@ -19,9 +19,11 @@ from tests.support.tls_front import TlsFront, tls_front
 
 
 @pytest.mark.long
-def test_a_cluster_outlives_the_key_of_its_authority(tmp_path) -> None:
-    """It refuses a scheduler with another authority, is not taken for dead, and left alone.  Once
-    all members have ended they go on from their data, under that authority."""
+def test_a_cluster_survives_the_loss_of_its_ca_key(tmp_path) -> None:
+    """The members reject a scheduler with another CA, which does not treat them as dead.
+
+    Once all members are stopped, they restart with their data under the new CA.
+    """
     ours, other = (Certificates.create(tmp_path / name).scheduler_flags for name in ("lost", "new"))
     impatient = ("-member-timeout=5", "-reseed-timeout=5")
     with stand(tmp_path) as everything:
@@ -51,8 +53,7 @@ def test_a_cluster_outlives_the_key_of_its_authority(tmp_path) -> None:
         assert (after["cluster_id"], after["cluster_reseeds"]) == (before["cluster_id"], 0)
 
 
-def test_schedulers_speak_https(tmp_path) -> None:
-    """To whoever trusts the authority; also while one stands by, and to applications that look."""
+def test_admin_tls_serves_only_https_and_discovery_still_works(tmp_path) -> None:
     with stand(tmp_path) as everything:
         tls = Certificates.create(tmp_path / "tls")
         scheduler = everything.scheduler(*tls.scheduler_flags, "-admin-tls", token_flag(tmp_path))
@@ -72,8 +73,8 @@ def test_schedulers_speak_https(tmp_path) -> None:
         assert len(found.voters) == 3
 
 
-def test_mesos_and_zookeeper_with_tls(tmp_path) -> None:
-    """A scheduler finds both by their certificates, and heals a cluster as ever."""
+def test_a_scheduler_uses_mesos_and_zookeeper_over_tls(tmp_path) -> None:
+    """The scheduler heals the cluster as usual, and ctl rejects an untrusted ZooKeeper."""
     (tmp_path / "mesos").mkdir()
     (tmp_path / "zk").mkdir()
     with (

@@ -1,5 +1,4 @@
-"""A living cluster goes over to TLS, and back, and to another authority, and loses no acknowledged
-write."""
+"""A running cluster enables TLS, disables it or changes its CA, and loses no acknowledged write."""
 
 from __future__ import annotations
 
@@ -24,7 +23,7 @@ from tests.support.real_etcd import binary
 
 @contextmanager
 def writing(here: Cluster, identity: IdentityProvider | None = None) -> Iterator[None]:
-    """A client writes to whichever members there are, with TLS if it has an identity."""
+    """Write to the current members during the block, with TLS if there is an `identity`."""
 
     def urls() -> list[str]:
         return [url.replace("http:", "https:") if identity else url for url in here.endpoints()]
@@ -43,7 +42,7 @@ def finish(here: Cluster, *words: str) -> None:
 
 
 def switch_everything_on(here: Cluster) -> None:
-    """An older etcd with users, whose members have volumes of a role, and backups."""
+    """Start the cluster with an older etcd, users, persistent volumes and backups."""
     (here.folder / "backups").mkdir()
     here.flags += (
         *(*ON_VOLUMES, user_flag(here.folder), CHEAP_LOGINS, "-allow-mixed-versions"),
@@ -67,10 +66,13 @@ def has_every_write(here: Cluster) -> None:
         pytest.param("released", False, marks=pytest.mark.long),
     ],
 )
-def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
-    """First every member is given a certificate, then their URLs change; clients change over in
-    between.  A cluster of this version has everything on that there is, and goes on to a newer etcd
-    on the way: no two features are met by users first."""
+def test_enabling_and_disabling_tls_under_load_loses_no_write(tmp_path, version, back) -> None:
+    """One rollout gives the members certificates, the clients switch, and another rollout changes
+    the URLs.
+
+    A cluster of this version also upgrades etcd and has all features on, so that their combination
+    is tested.
+    """
     tls = Certificates.create(tmp_path / "tls")
     flags = ("-cluster-name=mycluster", *tls.client_flags)
     with stand(tmp_path) as mesos, proxy(mesos.master, VERSION, "-front=tcp", *flags) as tcp:
@@ -127,8 +129,8 @@ def _serves(here: Cluster, through: Proxy) -> None:
 
 
 @pytest.mark.long
-def test_to_another_authority_under_load(tmp_path) -> None:
-    """Members trust both first, then get certificates of the new one, then trust that alone."""
+def test_changing_the_ca_under_load_loses_no_write(tmp_path) -> None:
+    """Members first trust both CAs, then get new certificates, and then trust only the new CA."""
     old, new = (Certificates.create(tmp_path / name) for name in ("old", "new"))
     both = tmp_path / "both.crt"
     both.write_bytes(b"".join((ca.folder / "ca.crt").read_bytes() for ca in (old, new)))

@@ -21,10 +21,11 @@ from tests.support.free_ports import free_port
 from tests.support.real_zookeeper import Line, line, shared, zookeeper
 
 TAKEOVER = SESSION + 20.0
-"""Seconds within which the next one has to act, however busy the machine is."""
+"""Seconds within which a standby must take over, however busy the machine is."""
 
 
 def standing(here: Stand, url: str, session: float = SESSION, flags=()) -> Scheduler:
+    """Start a scheduler that joins the election at the ZooKeeper `url`."""
     return here.scheduler(
         *flags,
         f"-zk-framework-persist={url}",
@@ -34,7 +35,7 @@ def standing(here: Stand, url: str, session: float = SESSION, flags=()) -> Sched
 
 
 def waits(scheduler: Scheduler, holder: Scheduler) -> None:
-    """It stands by, says for whom, and shows what is on record."""
+    """Assert that `scheduler` is a standby that names `holder` and shows the stored members."""
     until(lambda: holder.admin in scheduler.stats()["why"], "it stands by")
     assert scheduler.stats()["role"] == "standby"
     until(lambda: names(scheduler) == names(holder), "it shows the record")
@@ -52,7 +53,7 @@ def shows(scheduler: Scheduler, text: str) -> None:
 
 
 def takes_over(next_one: Scheduler, end: Callable[[], object]) -> None:
-    """Within the session's time-out and a little; then all is well."""
+    """Call `end`, and assert that `next_one` takes over in time and reports a healthy cluster."""
     epoch = next_one.stats()["epoch"]
     end()
     began = time.monotonic()
@@ -61,9 +62,11 @@ def takes_over(next_one: Scheduler, end: Callable[[], object]) -> None:
     healthy(next_one)
 
 
-def test_the_leader_is_killed_paused_and_cut_off(tmp_path: Path) -> None:
-    """Each time the next one takes over the same framework and the same processes; and the one
-    that led before ends, having changed nothing more."""
+def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path: Path) -> None:
+    """The framework and the etcd processes are kept.
+
+    The former active scheduler exits without changing anything.
+    """
     with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
         url = servers.url("/made/if/missing")
         killed = standing(here, url)
@@ -103,9 +106,8 @@ def test_the_leader_is_killed_paused_and_cut_off(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_of_three_exactly_one_takes_over(tmp_path: Path) -> None:
-    """The leader killed, again and again: one of the others acts in time, the rest stand by for
-    it; nobody notices anything else."""
+def test_exactly_one_of_two_standbys_takes_over(tmp_path: Path) -> None:
+    """The active scheduler is killed twice, and no member is restarted."""
     with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
         url = servers.url("/etcd")
         leader = standing(here, url)
@@ -130,17 +132,17 @@ def test_of_three_exactly_one_takes_over(tmp_path: Path) -> None:
 
 
 def roles(schedulers: list[Scheduler]) -> list[str]:
-    """What each of them says it is; never two of them that they lead."""
+    """Return each scheduler's role, and assert that at most one is active."""
     told = [scheduler.stats()["role"] for scheduler in schedulers]
     assert told.count("leader") <= 1
     return told
 
 
 @pytest.mark.long
-def test_zookeeper_is_down_while_a_member_dies(tmp_path: Path) -> None:
-    """Nothing is changed meanwhile; then it is replaced, by the same process."""
+def test_a_dead_member_is_replaced_only_after_zookeeper_returns(tmp_path: Path) -> None:
+    """The scheduler is suspended during the outage, and then resumes without a restart."""
     with zookeeper(1, tmp_path / "zookeeper", tick_ms=1500) as servers, stand(tmp_path) as here:
-        # Longer than a server takes to start on a busy machine: the session is to outlive it.
+        # The session must outlast a restart of ZooKeeper on a busy machine.
         scheduler = standing(here, servers.url("/etcd"), session=30.0)
         healthy(scheduler)
         lost, *stay = names(scheduler)
@@ -163,9 +165,11 @@ AWAY = 60.0
 
 
 @pytest.mark.long
-def test_zookeeper_is_away_for_a_minute(tmp_path: Path) -> None:
-    """Longer than the session: the scheduler ends, and those that its supervisor starts wait; etcd
-    serves, nothing is changed; and then the dead member is replaced."""
+def test_a_long_zookeeper_outage_stops_the_scheduler_but_not_etcd(tmp_path: Path) -> None:
+    """The scheduler exits when its session expires.
+
+    Its successor waits for ZooKeeper, and then replaces the dead member.
+    """
     with zookeeper(1, tmp_path / "zookeeper") as servers, stand(tmp_path) as here:
         first = standing(here, servers.url("/etcd"))
         healthy(first)
@@ -189,9 +193,8 @@ def test_zookeeper_is_away_for_a_minute(tmp_path: Path) -> None:
         assert here.etcds(*stay) == pids
 
 
-def test_a_scheduler_behind_published_ports(tmp_path: Path) -> None:
-    """As in a container whose host publishes them: agents, Mesos, operators and the other scheduler
-    are told that host and its ports, and no other way in."""
+def test_a_scheduler_behind_published_ports_advertises_those_ports(tmp_path: Path) -> None:
+    """As with a container, agents, Mesos, operators and the standby get only the host's address."""
     listens = free_port(), free_port()
     with closing(Line([("127.0.0.1", port) for port in listens])) as host, stand(tmp_path) as here:
         admin, artifacts = host.ports

@@ -1,4 +1,4 @@
-"""`etcdctl auth enable` and `disable` while a cluster serves: its clients notice nothing else."""
+"""Enabling or disabling etcd's authentication does not disrupt a running cluster."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ PASSWORD = "a-password-that-stands-nowhere-else"
 ROOT = f"root:{PASSWORD}"
 RESEED_TIMEOUT = 5.0
 QUIET = 2 * RESEED_TIMEOUT
-"""Seconds in which a lost quorum would long have been acted on."""
+"""Seconds within which the scheduler would certainly react to a lost quorum."""
 
 
 def impatient_cluster(folder: Path, version: str, *flags: str) -> AbstractContextManager[Cluster]:
-    """Its scheduler would soon act on members that seem to have failed."""
+    """Return a cluster whose scheduler reacts quickly to members that seem to have failed."""
     return local_cluster(
         folder,
         f"-backup-url=file://{folder}/backups",
@@ -34,7 +34,7 @@ def impatient_cluster(folder: Path, version: str, *flags: str) -> AbstractContex
 
 
 def stays_healthy(here: Cluster) -> None:
-    """For long enough: any disturbance restarts the time, and is counted."""
+    """Wait until the cluster has been healthy for QUIET seconds.  Assert no livelock or reseed."""
 
     def quiet() -> bool:
         now = here.stats()
@@ -46,9 +46,10 @@ def stays_healthy(here: Cluster) -> None:
 
 
 @on_each_etcd
-def test_users_are_switched_on_and_off(version: str, tmp_path: Path) -> None:
-    """No write fails for it, every member's process stays; healing and backups go on with users and
-    without; and the password is nowhere to be read."""
+def test_switching_authentication_on_and_off_restarts_no_member(
+    version: str, tmp_path: Path
+) -> None:
+    """No write is lost, healing and backups keep working, and the password is not leaked."""
     with impatient_cluster(tmp_path, version, user_flag(tmp_path, ROOT)) as here:
         before = here.etcds()
         with here.writing(user=ROOT, timeout=PATIENCE, rate=10) as writer:
@@ -70,18 +71,18 @@ def test_users_are_switched_on_and_off(version: str, tmp_path: Path) -> None:
 
 
 def places_of_the_password(here: Cluster) -> list[str]:
-    """Where it can be read, besides in the file that the flag names and in what etcd keeps."""
+    """Return where the password appears, other than in its own file and in etcd's data."""
     told = {
         path: get(here.scheduler.admin, path)[1] for path in ("/stats", "/events", "/metrics", "/")
     }
     told["Mesos"] = get(here.stand.master, "/state")[1]
     for entry in Path("/proc").iterdir():
-        with suppress(OSError):  # which may have ended meanwhile
+        with suppress(OSError):  # the process may have exited
             told[f"process {entry.name}"] = (entry / "cmdline").read_text(errors="replace")
     for path in here.folder.rglob("*"):
         if path.name == "etcd-user" or {"data", "lost"} & set(path.parts):
             continue
-        with suppress(OSError):  # a folder, or written anew meanwhile
+        with suppress(OSError):  # a folder, or a file that was just replaced
             told[str(path)] = path.read_bytes().decode("latin-1")
     return [place for place, text in told.items() if PASSWORD in text]
 
@@ -90,7 +91,7 @@ def places_of_the_password(here: Cluster) -> list[str]:
 def test_a_cluster_whose_users_refuse_the_scheduler_is_left_alone(
     version: str, tmp_path: Path
 ) -> None:
-    """It serves, which /healthz says, and what is missing; nobody is stopped or replaced."""
+    """/healthz reports success and names the missing flag.  No member is stopped or replaced."""
     with impatient_cluster(tmp_path, version) as here:
         before = here.etcds()
         here.enable_users(ROOT)
@@ -102,8 +103,7 @@ def test_a_cluster_whose_users_refuse_the_scheduler_is_left_alone(
 
 
 @pytest.mark.long
-def test_a_majority_is_lost_while_users_are_on(tmp_path: Path) -> None:
-    """The new cluster has the same keys, for the same users."""
+def test_a_reseed_keeps_the_keys_and_the_users(tmp_path: Path) -> None:
     with impatient_cluster(tmp_path, VERSIONS[-1], user_flag(tmp_path, ROOT)) as here:
         here.etcdctl("put", "key", "kept", user="")
         here.enable_users(ROOT)
@@ -117,7 +117,7 @@ def test_a_majority_is_lost_while_users_are_on(tmp_path: Path) -> None:
 @pytest.mark.long
 @on_each_etcd
 def test_a_snapshot_with_users_makes_a_new_cluster(version: str, tmp_path: Path) -> None:
-    """It has them, too, so the file must name one of those; the other members join as ever."""
+    """The new cluster has the snapshot's users, so the credentials file must name one of them."""
     saved = tmp_path / "saved.db"
     with etcd_cluster(version, 1, tmp_path / "before") as before:
         url = before.members[0].client_url

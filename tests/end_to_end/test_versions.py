@@ -1,4 +1,4 @@
-"""A scheduler that was given another etcd than the cluster runs."""
+"""A scheduler whose -etcd-bin is older than the cluster does not launch it."""
 
 from __future__ import annotations
 
@@ -19,9 +19,12 @@ SAYS = (
 
 
 @pytest.mark.long
-def test_an_older_etcd_is_launched_for_nobody(tmp_path: Path) -> None:
-    """It would end at once, again and again.  The scheduler says so from the start and runs on.
-    Members that have all ended wait, too: with the right one the cluster is whole again."""
+def test_no_member_is_launched_with_an_etcd_that_is_too_old(tmp_path: Path) -> None:
+    """That etcd would crash in a loop.
+
+    The scheduler reports the problem and keeps running.  Stopped members wait too, and a scheduler
+    with the right etcd restarts them.
+    """
     with stand(tmp_path) as here:
         first = here.scheduler()
         cluster = healthy(first)["cluster_id"]

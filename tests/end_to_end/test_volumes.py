@@ -1,4 +1,4 @@
-"""Persistent volumes of a real Mesos: members move to them, go on with them, and leave none."""
+"""Members move to persistent volumes of a real Mesos, restart from them, and release them."""
 
 from __future__ import annotations
 
@@ -27,22 +27,24 @@ FLAGS = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
 
 
 def reserved(real: ApacheMesos) -> dict[str, float]:
-    """By host, how much disk is reserved for the role."""
+    """Return the disk space that is reserved for the role `etcd`, by host."""
     agents = json.loads(get(real.master.address, "/slaves")[1])["slaves"]
     disks = {a["hostname"]: a["reserved_resources"].get("etcd", {}).get("disk", 0) for a in agents}
     return {host: disk for host, disk in disks.items() if disk}
 
 
 def volumes(here: Stand) -> dict[str, str]:
-    """By member, what etcd-mesos-ctl says of its volume."""
-    said = here.started[-1].ctl("volumes", "-o=json")
-    return {one["member"]: one["state"] for one in json.loads(said)["volumes"]}
+    """Return the state of each member's volume, as etcd-mesos-ctl reports it."""
+    output = here.started[-1].ctl("volumes", "-o=json")
+    return {volume["member"]: volume["state"] for volume in json.loads(output)["volumes"]}
 
 
 def test_a_cluster_moves_to_volumes_and_leaves_none_behind(tmp_path: Path) -> None:
-    """One begun without them gets one with each new member.  Who is killed there goes on from it.
-    The volume of a member that was replaced is destroyed, and all are when the cluster ends; nobody
-    waits for one whose agent is gone for good."""
+    """Each new member gets a volume, and restarts from it after a kill.
+
+    A replacement or an uninstall destroys the volume, but does not wait for an agent that is marked
+    gone.
+    """
     with mesos(tmp_path, agents=4) as real, on(tmp_path, real.master.address) as here:
         first = here.scheduler()
         healthy(first)
@@ -80,9 +82,11 @@ def test_a_cluster_moves_to_volumes_and_leaves_none_behind(tmp_path: Path) -> No
 
 
 @pytest.mark.skipif(not (which("curl") and which("jq")), reason="without curl and jq")
-def test_the_manual_frees_what_no_member_uses(tmp_path: Path) -> None:
-    """What a framework has left, also where one of its members still runs beside it.  That member
-    has first lost its task and the record, and has restarted from its volume."""
+def test_the_documented_cleanup_frees_only_unused_volumes(tmp_path: Path) -> None:
+    """A running member of the same framework keeps its volume.
+
+    That member has first lost its task and the record, and has restarted from the volume.
+    """
     with mesos(tmp_path, agents=1) as real, on(tmp_path, real.master.address) as here:
         scheduler = here.scheduler(*FLAGS, "-cluster-size=1")
         before = healthy(scheduler)
@@ -105,7 +109,7 @@ def test_the_manual_frees_what_no_member_uses(tmp_path: Path) -> None:
                 }
             ],
         }
-        scheduler.kill()  # it holds what is offered
+        scheduler.kill()  # releases the offers that it holds
         of_agent = {"agent_id": {"value": agent["id"]}}
         reserve = {**of_agent, "resources": [volume]}
         post(
@@ -136,7 +140,7 @@ def _as_the_manual_says(master: str, framework: str) -> None:
 
 @pytest.fixture(params=["path", "mount"])
 def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, Path]]:
-    """Its type and its folder.  Agents take for a MOUNT only what is a file system of its own."""
+    """Yield a disk's type and folder.  A MOUNT disk must be a separate file system."""
     folder = tmp_path / "disk"
     folder.mkdir()
     if request.param == "path":
@@ -150,8 +154,9 @@ def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, 
     subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
-def test_a_volume_on_another_disk(tmp_path: Path, disk: tuple[str, Path]) -> None:
-    """Of a folder that the agent offers as a disk of its own, to be shared or whole."""
+def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
+    tmp_path: Path, disk: tuple[str, Path]
+) -> None:
     kind, folder = disk
     source = {"type": kind.upper(), kind: {"root": str(folder)}}
     scalars = {"cpus": 4, "mem": 4096, "disk": 1024}

@@ -1,4 +1,4 @@
-"""The master found in ZooKeeper and the record kept there, by the built executables."""
+"""The built scheduler finds the Mesos master in ZooKeeper, and stores its record there."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ from tests.support.waiting import LIMIT
 
 
 def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> None:
-    """Healthy with both in ZooKeeper; killed -9 and started again, the same framework and the same
-    members, from the record.  Given a user then, it is the only one who may write that."""
+    """After SIGKILL, the next scheduler reads the same framework and members from the record.
+
+    It has a ZooKeeper user, so it makes the record writable only by that user.
+    """
     admin, artifacts = free_port(), free_port()
     address = f"127.0.0.1:{admin}"
     with (
@@ -92,8 +94,10 @@ def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> Non
 
 
 def test_a_cluster_outlives_the_leading_mesos_master(tmp_path: Path) -> None:
-    """Two masters in ZooKeeper, the leading one is killed and stays there for a while: the
-    framework is subscribed at the other, under its old id, and every etcd is the process it was."""
+    """The killed master's znode remains for a while.
+
+    The framework subscribes to the other master with its old ID, and no etcd is restarted.
+    """
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
         url = servers.url("/mesos")
         with local_cluster(tmp_path, f"-zk={url}", "-masters=2", mesos="embedded") as here:
@@ -109,7 +113,7 @@ def test_a_cluster_outlives_the_leading_mesos_master(tmp_path: Path) -> None:
 
 
 def framework_ids(master: str) -> list[str]:
-    """The frameworks that are connected to this master."""
+    """Return the IDs of the frameworks that are connected to `master`."""
     try:
         state = json.loads(get(master, "/state")[1])
     except (OSError, ValueError):

@@ -30,20 +30,20 @@ from tests.support.waiting import LIMIT
 PREFIX = "written/"
 FAILURES = (grpc.RpcError, etcd3.exceptions.Etcd3Exception)
 FAILURES_PER_SECOND = 20
-"""The most for all threads together, because etcd logs every write that it rejects."""
+"""The limit for all threads together, because etcd logs every write that it rejects."""
 
 
 class Write(NamedTuple):
     revision: int
     at: float
-    """When it was acknowledged, in Unix time."""
+    """The Unix time at which the write was acknowledged."""
     key: str
 
 
 class Failure(NamedTuple):
     error: str
     seconds: float
-    """From the start of the write to the next attempt."""
+    """The time from the start of the write to the next attempt."""
 
 
 def _client(
@@ -54,16 +54,19 @@ def _client(
 
 
 def connected(urls: Sequence[str], user: str = "", identity: IdentityProvider | None = None) -> Any:
-    """A python-etcd3 client, for a `with`; `user` is name:password.  A failed login is retried."""
+    """Return a python-etcd3 client, retrying a failed login.  `user` is name:password."""
     return waiting.until(lambda: _client(urls, user, identity, PATIENCE), "a login", 0.1, FAILURES)
 
 
 @define(eq=False)
 class Writer:
-    """Writes inside its `with`, which starts when the first write is acknowledged."""
+    """Writes during its `with` block, which starts once the first write is acknowledged."""
 
     urls: Sequence[str] | Callable[[], Sequence[str]]
-    """A function is called for each connection, and a failed write then ends the connection."""
+    """The client URLs, or a function that returns them for each new connection.
+
+    With a function, the writer reconnects after a failed write.
+    """
     user: str = ""
     identity: IdentityProvider | None = None
     name: str = "writer"
@@ -76,7 +79,8 @@ class Writer:
     writes_per_connection: float = math.inf
     """Each new connection logs in again, and prefers the next member."""
     workload: Any = None
-    """Its `operations(client, prefix, number)` join each write in one transaction."""
+    """An object whose `operations(client, prefix, number)` are added to each write's
+    transaction."""
 
     acknowledged: list[Write] = field(factory=list, init=False)
     failures: list[Failure] = field(factory=list, init=False)
@@ -106,31 +110,34 @@ class Writer:
         )
 
     def stop(self) -> None:
-        """Returns when no write is in progress."""
+        """Stop writing, and wait for the writes in progress."""
         self._stopped.set()
         for thread in self._running:
             thread.result(LIMIT)
 
     def wait_for(self, more: int) -> Write:
-        """The newest write, once so many more have been acknowledged."""
+        """Wait for `more` further acknowledged writes, and return the newest."""
         count = len(self.acknowledged) + more
         until(lambda: len(self.acknowledged) >= count, f"{more} more writes", 0.02)
         return max(self.acknowledged)
 
     def longest_pause(self) -> float:
-        """The most seconds between two acknowledgements."""
+        """Return the longest gap between two acknowledgements, in seconds."""
         times = sorted(write.at for write in self.acknowledged)
         return max((after - before for before, after in itertools.pairwise(times)), default=0.0)
 
     def missing(self, client: Any) -> list[Write]:
-        """The acknowledged writes that the client's cluster lacks, oldest first.  The keys that it
-        has must have the values that were written."""
-        found = {entry.key: value for value, entry in client.get_prefix(self.prefix)}
-        assert all(key == value for key, value in found.items())
-        return sorted(write for write in self.acknowledged if write.key.encode() not in found)
+        """Return the acknowledged writes that the client's cluster lacks, oldest first.
+
+        Also assert that the existing keys have the values that were written.
+        """
+        stored = {entry.key: value for value, entry in client.get_prefix(self.prefix)}
+        assert all(key == value for key, value in stored.items())
+        return sorted(write for write in self.acknowledged if write.key.encode() not in stored)
 
     def _run(self, thread: int) -> None:
-        client, connections = None, itertools.count()
+        client = None
+        connections = itertools.count()
         with ExitStack() as connection:
             for number in self._paced():
                 started = time.monotonic()
@@ -154,7 +161,7 @@ class Writer:
         return _client([*urls[first:], *urls[:first]], self.user, self.identity, self.timeout)
 
     def _paced(self) -> Iterable[int]:
-        """Yields each write's number when it is due.  It catches up on at most a second."""
+        """Yield each write's number when it is due.  Catch up on at most a second of delay."""
         due = time.monotonic()
         for number in itertools.count():
             if self._stopped.wait(max(0.0, due - time.monotonic())):
@@ -165,16 +172,16 @@ class Writer:
     def _write(self, client: Any, thread: int, number: int) -> None:
         key = f"{self.prefix}{thread}-{number}"
         if self.workload is None:
-            answer = client.put(key, key)
+            response = client.put(key, key)
         else:
-            more = self.workload.operations(client, f"{self.name}/{thread}/", number)
-            requests = client._ops_to_requests([client.transactions.put(key, key), *more])
-            answer = client.kvstub.Txn(etcd3.etcdrpc.TxnRequest(success=requests), self.timeout)
-        self.acknowledged.append(Write(answer.header.revision, time.time(), key))
+            extra = self.workload.operations(client, f"{self.name}/{thread}/", number)
+            requests = client._ops_to_requests([client.transactions.put(key, key), *extra])
+            response = client.kvstub.Txn(etcd3.etcdrpc.TxnRequest(success=requests), self.timeout)
+        self.acknowledged.append(Write(response.header.revision, time.time(), key))
 
 
 def lost_revisions(writers: Sequence[Writer], *urls: str) -> list[int]:
-    """The revisions of the acknowledged writes that the cluster at `urls` lacks."""
+    """Return the revisions of the acknowledged writes that the cluster at `urls` lacks."""
     assert any(writer.acknowledged for writer in writers)
     with connected(urls, writers[0].user, writers[0].identity) as client:
         return sorted(write.revision for writer in writers for write in writer.missing(client))
