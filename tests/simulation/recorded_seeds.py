@@ -1,4 +1,4 @@
-"""The worlds of seeds that tests have recorded."""
+"""Options that reproduce the worlds for which the tests' seeds were recorded."""
 
 from __future__ import annotations
 
@@ -10,14 +10,19 @@ from etcdmesos.simulation.swarm import draw
 
 
 def without_comparisons(seed: int) -> Options:
-    """Comparisons, the change log, disasters, a proxy and gray failures shift the timing of a whole
-    world, so that it would not show what its seed was recorded for."""
-    later = ("damage", "change_log", "disasters", "proxy", "gray")
-    faults = [name for name, kind in registered().items() if kind.group not in later]
+    """Return the options of `seed` without the features that would shift its timing.
+
+    With comparisons, the change log, disasters, a proxy or gray failures, the world would not show
+    what its seed was recorded for.
+    """
+    excluded_groups = ("damage", "change_log", "disasters", "proxy", "gray")
+    faults = [name for name, kind in registered().items() if kind.group not in excluded_groups]
     return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)
 
 
 def without_proxy(seed: int) -> Options:
     """Return the world of a seed that was recorded before proxies and gray failures existed."""
-    later = ("proxy", "gray")
-    return draw(seed, [name for name, kind in registered().items() if kind.group not in later])
+    excluded_groups = ("proxy", "gray")
+    return draw(
+        seed, [name for name, kind in registered().items() if kind.group not in excluded_groups]
+    )

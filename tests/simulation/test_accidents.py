@@ -1,4 +1,4 @@
-"""The real cores recover from ordinary accidents, and lose no write that they could keep."""
+"""The real code recovers from ordinary accidents, and loses no write that it could keep."""
 
 from __future__ import annotations
 

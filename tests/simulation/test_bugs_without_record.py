@@ -78,7 +78,7 @@ def test_a_planted_bug_is_found(story: Story, name: str) -> None:
 
 
 @pytest.mark.parametrize("story", [story for story, _ in BUGS])
-def test_the_real_code_passes(story: Story) -> None:
+def test_the_same_scenarios_end_healthy_without_a_planted_bug(story: Story) -> None:
     world = serving()
     story(world)
     settle(world, 300.0)

@@ -1,4 +1,4 @@
-"""The real cores get through the change log's rare moments, and lose no write in them."""
+"""The real code loses no write in the change log's rare scenarios."""
 
 from __future__ import annotations
 

@@ -53,6 +53,8 @@ def step(model: Log, event: Event, now: float) -> Step[Log, str]:
 
 
 class Voice:
+    """A port that records the word of each Say command."""
+
     carries_out: tuple[type, ...] = (Say,)
 
     def __init__(self) -> None:
@@ -68,7 +70,7 @@ class Voice:
 
 
 class SlowStore:
-    """Answers a second later; `error` is the answer to a save."""
+    """A store that responds after one second.  Each save ends with `error`."""
 
     def __init__(self, clock: Clock, error: StoreError | None = None) -> None:
         self.clock, self.error, self.saved, self.ended = clock, error, list[str](), ""
@@ -88,6 +90,7 @@ class SlowStore:
 
 
 def made(error: StoreError | None = None) -> tuple[Clock, CoreHost[Log, str], Voice, SlowStore]:
+    """Return a clock, a host that has not started, its port and its store."""
     clock, voice = Clock(), Voice()
     store = SlowStore(clock, error)
     host = CoreHost(clock, step, Log(), store)
@@ -109,7 +112,7 @@ def test_no_command_is_released_before_its_save_is_confirmed() -> None:
     assert [t for _, t in host.model.seen] == [0.0, 1.0]
 
 
-def test_a_save_that_fails_is_heard_of_before_anything_else_and_drops_the_commands() -> None:
+def test_a_failed_save_is_reported_first_and_drops_the_steps_commands() -> None:
     clock, host, voice, _ = made(SaveConflict("somebody else"))
     host.start(Heard(commands=AB, save="r"))
     host.post(Heard())
@@ -130,7 +133,7 @@ def test_a_process_can_be_killed_between_any_two_commands() -> None:
     assert len(host.model.seen) == 1
 
 
-def test_the_timer_fires_once_at_its_moment_and_never_in_a_paused_process() -> None:
+def test_the_timer_fires_once_when_due_and_never_in_a_paused_process() -> None:
     clock, host, _, _ = made()
     host.start(Heard(wake_at=5.0))
     clock.run_until(6.0)
@@ -164,7 +167,7 @@ def test_loading_blocks_and_exit_closes_after_the_steps_other_commands() -> None
 
 
 class ErasableSlowStore(SlowStore):
-    """`error` is the answer to an erasure, too."""
+    """A SlowStore that can also delete its record or put it aside.  Both end with `error`."""
 
     def delete(self, done: Callable[[StoreError | None], None], /) -> None:
         self.clock.call_after(1.0, done, self.error)
@@ -182,7 +185,7 @@ ERASURES = {
 
 
 @pytest.mark.parametrize("case", ERASURES.values(), ids=ERASURES)
-def test_erasing_blocks_and_tells_first_how_it_ended(
+def test_erasing_the_record_blocks_other_events_until_its_result_is_reported(
     case: tuple[Command, StoreError | None, type[Event]],
 ) -> None:
     command, error, told = case
@@ -195,7 +198,7 @@ def test_erasing_blocks_and_tells_first_how_it_ended(
     assert host.model.seen == (("Heard", 0.0), (told.__name__, 1.0), ("Heard", 1.0))
 
 
-def test_a_store_that_cannot_erase_says_so() -> None:
+def test_deleting_the_record_fails_if_the_store_cannot_erase() -> None:
     clock, host, _, _ = made()
     host.start(Heard(commands=(DeleteRecord(),)))
     clock.run_until(0.5)

@@ -1,5 +1,4 @@
-"""One member's data differs: the real cores replace that member, and the damage travels as it does
-in etcd."""
+"""The scheduler replaces a member whose data differs, and damage spreads as in real etcd."""
 
 from __future__ import annotations
 
@@ -11,7 +10,7 @@ from etcdmesos.cluster.health.availability import availability
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios import corruption_moments as moments
+from tests.simulation.scenarios import corruption_moments as scenarios
 from tests.simulation.scenarios.corruption_moments import DAMAGED, compared, damage, etcd_of
 from tests.simulation.scenarios.outside_moments import a_cluster_is_let_go
 from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
@@ -22,6 +21,7 @@ def with_wrong_values(world: World) -> set[str]:
 
 
 def kept(world: World) -> list[str]:
+    """Return the names of the members that were removed as corrupt and whose data is kept."""
     return [one.name for one in durable(world).leftovers if one.removed_as_corrupt]
 
 
@@ -38,7 +38,7 @@ def reported_writable(world: World) -> bool | None:
     "options", [{}, {"agents": 3}, {"volume_size": 1024.0, "etcd_version": "3.4.23"}], ids=str
 )
 def test_the_damaged_member_is_replaced_and_its_data_is_kept(options: dict[str, Any]) -> None:
-    world = moments.a_value_changes(**options)
+    world = scenarios.a_value_changes(**options)
     assert kept(world) == [DAMAGED]
     settle(world, 300.0)
     assert not with_wrong_values(world)
@@ -47,20 +47,20 @@ def test_the_damaged_member_is_replaced_and_its_data_is_kept(options: dict[str, 
 
 @pytest.mark.parametrize("frozen_for", [0.0, 40.0])
 def test_the_member_that_the_alarm_names_stays_if_another_is_damaged(frozen_for: float) -> None:
-    world = moments.the_alarm_names_a_sound_member(frozen_for=frozen_for)
+    world = scenarios.the_alarm_names_a_sound_member(frozen_for=frozen_for)
     settle(world, 300.0)
     assert kept(world) == [DAMAGED]
     assert not etcd_of(world, "etcd-2").raft.state.has_alarm(CORRUPT)
 
 
 def test_a_member_that_lost_a_write_is_replaced() -> None:
-    world = moments.an_idle_member_loses_a_write()
+    world = scenarios.an_idle_member_loses_a_write()
     assert kept(world) == [DAMAGED]
     settle(world, 300.0)
 
 
-def test_a_backup_is_taken_of_a_sound_member() -> None:
-    world = moments.a_value_changes_before_a_backup()
+def test_a_backup_is_taken_from_an_intact_member() -> None:
+    world = scenarios.a_value_changes_before_a_backup()
     settle(world, 300.0)
     assert world.storage is not None
     assert not any(one.state.flips for one in world.storage.snapshots().values())
@@ -68,7 +68,7 @@ def test_a_backup_is_taken_of_a_sound_member() -> None:
 
 
 def test_a_corrupt_survivor_becomes_the_seed_only_when_the_operator_names_it() -> None:
-    world = moments.only_the_corrupt_member_survives(backup_interval=1800.0)
+    world = scenarios.only_the_corrupt_member_survives(backup_interval=1800.0)
     assert durable(world).generation == 1
     settle(world, 300.0)
     assert len(with_wrong_values(world)) == 3
@@ -84,14 +84,14 @@ def test_a_wrong_value_survives_a_restart() -> None:
 
 
 def test_no_member_is_added_until_the_operator_has_ended_a_disagreement() -> None:
-    world = moments.a_follower_dies_beside_a_damaged_leader()
+    world = scenarios.a_follower_dies_beside_a_damaged_leader()
     assert len(durable(world).members) == 2
     settle(world, 300.0)
     assert not with_wrong_values(world)
 
 
 def test_without_comparisons_a_new_member_gets_the_wrong_value_of_the_leader() -> None:
-    world = moments.a_follower_dies_beside_a_damaged_leader(compare_interval=0.0)
+    world = scenarios.a_follower_dies_beside_a_damaged_leader(compare_interval=0.0)
     assert len(with_wrong_values(world)) == 2
 
 
@@ -103,7 +103,7 @@ def test_a_reseed_keeps_the_data_of_a_corrupt_member(removing: bool) -> None:
         world.operator.pause(60)
     damaged, _, *lost = sorted(by_name(world), key=lambda name: leads(world, name))
     damage(etcd_of(world, damaged))
-    moments.until_marked(world)
+    scenarios.until_marked(world)
     for name in lost:
         by_name(world)[name].kill()
     reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")

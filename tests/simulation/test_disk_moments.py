@@ -1,4 +1,4 @@
-"""Full disks and slow replays, short and long: the same cluster goes on, with every write."""
+"""The cluster keeps every write through full disks and slow log replays of any length."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The real executor in a simulated sandbox: orders lead where they lead with a real etcd."""
+"""The executor's reseed commands have the same effect in the simulation as with a real etcd."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TOOL = Tool(name="etcdutl", url="http://s/etcdutl", sha256="0")
 
 
 class Survivor:
-    """The one of three that is left."""
+    """The only surviving member of a cluster of three."""
 
     def __init__(self, seed: int) -> None:
         self.world: Together = healthy(seed)
@@ -48,7 +48,8 @@ class Survivor:
         return self.host.etcd
 
     def order(self, order: Order, standing: ExecutorState, seconds: float = 30.0) -> Report:
-        """Give the order; the report once it stands so."""
+        """Send `order` to the executor, and return its report once it is in the state
+        `standing`."""
         self.host.core.post(MessageReceived(data=encode(order)))
 
         def told() -> Report | None:
@@ -82,9 +83,8 @@ def hold(one: Survivor, generation: int = 2) -> Hold:
 
 @pytest.mark.parametrize("live", [True, False])
 @pytest.mark.parametrize("seed", range(3))
-def test_from_the_survivor_to_the_seed_and_back(seed: int, live: bool) -> None:
-    """By a snapshot of the running etcd, or of a copy: a new cluster of one; undone, the data is
-    what it was, and released the member runs on it."""
+def test_a_survivor_becomes_a_seed_and_an_undo_restores_its_data(seed: int, live: bool) -> None:
+    """The snapshot comes from the running etcd if `live` is true, and otherwise from a copy."""
     one = Survivor(seed)
     if live:
         order = TakeSnapshot(task_id=one.task, epoch=9, generation=2)

@@ -12,7 +12,8 @@ from tests.simulation.scenarios.worst_moments import durable, healthy, reach
 
 
 def ports_are_taken(count: int) -> World:
-    """That many of three members have failed to restart for several times -reseed-timeout."""
+    """Return a cluster of three in which `count` members have failed to restart for several times
+    -reseed-timeout."""
     recovery = {"reseed_timeout": 20.0, "backup_interval": 1800.0, "restore_automatic": True}
     world = healthy(None, 4, cluster_size=3, keeps_sandboxes=True, probe_interval=5.0, **recovery)
     world.run(20.0)
@@ -36,7 +37,7 @@ def test_the_scheduler_waits_until_the_members_can_restart(count: int, command: 
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_the_wait_ends_when_their_agents_are_lost(count: int) -> None:
+def test_the_scheduler_stops_waiting_when_the_members_agents_are_lost(count: int) -> None:
     world = ports_are_taken(count)
     for member in durable(world).members:
         if member.tasks[-1].ended:

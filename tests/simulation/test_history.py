@@ -1,4 +1,4 @@
-"""What operators are told of the past, however many schedulers it took."""
+"""The event history stays complete across scheduler failovers."""
 
 from __future__ import annotations
 
@@ -35,47 +35,48 @@ QUIET = Options(
     ping_timeout=3600.0,
     write_pause=3600.0,
 )
-"""A day of it takes seconds."""
+"""Options with so little activity that a simulated day takes seconds."""
 
 
 class ToldWorld(World):
-    """Its schedulers note what happens, and keep it, as real ones do."""
+    """A world whose schedulers log and store their events, as real schedulers do."""
 
     def __init__(self, options: Options, folder: Path) -> None:
         super().__init__(options)
         self.store = FileHistory(folder, "")
-        self.told: dict[int, tuple[EventLog, StoredEvents]] = {}
-        """By scheduler process."""
+        self.event_logs: dict[int, tuple[EventLog, StoredEvents]] = {}
+        """The event log and its storage, by scheduler process."""
         self.kept_at = 0.0
         self.morning = datetime.now(UTC) - timedelta(days=1)
         self.shown: tuple[Model, float]
-        """The last model, and the time on the clock that it knows."""
+        """The latest model, and the time on its scheduler's clock."""
 
     def see(self, fact: Fact) -> None:
         super().see(fact)
         if not isinstance(fact, Stepped):
             return
-        if fact.process not in self.told:
+        if fact.process not in self.event_logs:
             log = EventLog()
-            self.told[fact.process] = log, StoredEvents(log, self.store)
-        log, kept = self.told[fact.process]
+            self.event_logs[fact.process] = log, StoredEvents(log, self.store)
+        log, stored_events = self.event_logs[fact.process]
         self.shown = fact.step.model, fact.now
         at = self.morning + timedelta(seconds=self.clock.now)
-        for happening in entries_of_step(log, fact.event, fact.before, fact.step, fact.now):
-            log.add(happening, fact.now, at)
+        for entry in entries_of_step(log, fact.event, fact.before, fact.step, fact.now):
+            log.add(entry, fact.now, at)
         if fact.step.model.may_change_record and self.clock.now >= self.kept_at + WRITE_INTERVAL:
             self.kept_at = self.clock.now
-            kept.save()
+            stored_events.save()
 
     @property
     def events(self) -> EventLog:
-        """As the scheduler that leads shows them."""
-        return self.told[self.scheduler.process][0]
+        """The event log of the active scheduler."""
+        return self.event_logs[self.scheduler.process][0]
 
 
 @pytest.fixture(scope="module")
 def day(tmp_path_factory: pytest.TempPathFactory) -> ToldWorld:
-    """One in which three schedulers were killed.  The first of them had taken an order."""
+    """Simulate a day on which three schedulers are killed, the first after it accepted a
+    request."""
     world = ToldWorld(QUIET, tmp_path_factory.mktemp("history"))
     world.start()
     world.run(6 * HOUR)
@@ -84,13 +85,15 @@ def day(tmp_path_factory: pytest.TempPathFactory) -> ToldWorld:
     for _ in range(3):
         world.scheduler.kill()
         world.run(6 * HOUR - 1)
-    assert len(world.told) == 4
+    assert len(world.event_logs) == 4
     return world
 
 
-def test_a_day_with_three_schedulers_killed_is_told_whole(day: ToldWorld) -> None:
-    """By the fourth: each phase since the cluster began, and the end of an order that the first one
-    took.  That schedulers came and went was no outage."""
+def test_the_history_of_a_day_is_complete_after_three_failovers(day: ToldWorld) -> None:
+    """The fourth scheduler shows every phase, and the end of a request that the first accepted.
+
+    The failovers do not count as outages.
+    """
     told = day.events.since(None)[0]
     times = [entry.time - day.morning for entry in told]
     assert times == sorted(times)
@@ -107,8 +110,9 @@ def test_a_day_with_three_schedulers_killed_is_told_whole(day: ToldWorld) -> Non
 
 
 @needs_browser
-def test_the_timeline_shows_that_day_whole(day: ToldWorld, tmp_path: Path) -> None:
-    """Each bar begins where the one before it ends, and none says that clients failed."""
+def test_the_timeline_shows_the_whole_day_without_gaps_or_outages(
+    day: ToldWorld, tmp_path: Path
+) -> None:
     model, now = day.shown
     begun = day.morning.timestamp() + day.clock.now - now
     model = evolve(model, settings=evolve(model.settings, wall_clock=begun))

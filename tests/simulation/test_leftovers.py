@@ -1,4 +1,4 @@
-"""What a reseed left behind is found and kept, however its members return."""
+"""The data that a reseed left behind is found and kept, however its members return."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ WORLDS = {
 @pytest.mark.parametrize("options", WORLDS.values(), ids=WORLDS)
 @pytest.mark.parametrize("story", [a_partition_heals, the_power_returns])
 def test_lost_writes_are_kept(story: Callable[..., World], options: dict[str, Any]) -> None:
-    """Each write that clients were told of, and that the cluster lacks, is in a measured copy."""
+    """Each acknowledged write that the cluster lacks is in a measured copy."""
     world = story(**options)
     settle(world, 300.0)
     books, leftovers = world.ledger, durable(world).leftovers

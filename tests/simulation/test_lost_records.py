@@ -139,7 +139,7 @@ def rebuild_with_weaker_flags(**protections: Any) -> World:
     return world
 
 
-def test_the_backups_policy_holds_until_it_is_acknowledged() -> None:
+def test_a_rebuild_keeps_the_backups_reseed_policy_until_it_is_acknowledged() -> None:
     world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
     assert "acknowledge protection" in status(world)
     assert not durable(world).members
@@ -148,14 +148,14 @@ def test_the_backups_policy_holds_until_it_is_acknowledged() -> None:
     assert not durable(world).protections.proven_reseed
 
 
-def test_the_backups_timeout_holds() -> None:
+def test_a_rebuild_waits_for_the_reseed_timeout_stored_in_the_backups() -> None:
     world = rebuild_with_weaker_flags(reseed_timeout=300.0)
     assert not durable(world).members
     world.run(240.0)
     assert durable(world).members
 
 
-def test_the_final_record_has_the_protections_of_the_reading_record() -> None:
+def test_a_rebuild_keeps_the_protections_that_it_started_with() -> None:
     world = on_volumes(reseed_policy=ReseedPolicy.PROVEN)
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -203,7 +203,7 @@ def test_volumes_of_a_replaced_cluster_are_read_and_kept(agents: int) -> None:
     assert [copy.name for copy in durable(world).leftovers if copy.revision] == ["etcd-2", "etcd-3"]
 
 
-def test_no_timeout_starts_volumes_that_a_backup_proves_outdated() -> None:
+def test_volumes_that_a_backup_proves_outdated_stay_stopped_after_the_timeout() -> None:
     world = on_volumes(backup_interval=1800.0)
     former = reseed_without_two(world)
     lose_power_and_record(world, member_hosts(world), former)
@@ -212,13 +212,13 @@ def test_no_timeout_starts_volumes_that_a_backup_proves_outdated() -> None:
     assert_restarted_with_every_write(world)
 
 
-def test_a_minority_is_reseeded() -> None:
+def test_a_returning_minority_is_reseeded_from_a_newer_backup() -> None:
     world = a_minority_returns_beside_a_newer_backup()
     assert durable(world).reseeds[0].backup
     settle(world, 300.0)
 
 
-def test_an_outdated_record_is_rebuilt_and_a_removed_members_volume_goes() -> None:
+def test_rebuilding_an_outdated_record_destroys_a_removed_members_volume() -> None:
     world = on_volumes(agents=4)
     old, removed = len(world.records.history) - 1, member_hosts(world)[0]
     world.mesos.power_off(removed)
@@ -313,6 +313,7 @@ def after_all_tasks_exited(*, new_master: bool, reboot: bool, **options: Any) ->
 
 
 def roll_back_to(world: World, step: bytes) -> None:
+    """Roll the record back to the first save that contains `step`."""
     first = next(n for n, old in enumerate(world.records.history) if step in old.znode.data)
     world.inject(RecordRolledBack(pick=first, seconds=0.0))
     world.run(5.0)

@@ -17,7 +17,7 @@ from etcdmesos.simulation.world import World
 
 
 def faults() -> st.SearchStrategy[Fault]:
-    """Any fault; `pick` and `seconds` shrink towards the first target and a short time."""
+    """Return a strategy for any fault.  It shrinks towards the first target and a short time."""
     kinds = st.sampled_from(list(registered().values()))
     return st.builds(
         lambda kind, pick, seconds: kind(pick=pick, seconds=seconds),
@@ -28,11 +28,14 @@ def faults() -> st.SearchStrategy[Fault]:
 
 
 class AnyFaults(RuleBasedStateMachine):
-    """One world, moved by hypothesis.  Oracles raise as soon as an invariant is broken."""
+    """A world that hypothesis drives.  Oracles raise as soon as an invariant is broken."""
 
     world: World
     settle_after = 3
-    """A number of faults.  Settling can take long, so it is repeated only after a new fault."""
+    """The world may settle only after more than this many faults.
+
+    Settling can take long, so it is repeated only after a new fault.
+    """
 
     @initialize(
         seed=st.integers(0, 1 << 16),
@@ -53,7 +56,7 @@ class AnyFaults(RuleBasedStateMachine):
         version: str,
         ahead: float,
     ) -> None:
-        """A new cluster, some seconds after its start."""
+        """Start a new cluster, and run it for `ahead` seconds."""
         self.world = World(
             Options(
                 seed=seed,
@@ -69,24 +72,24 @@ class AnyFaults(RuleBasedStateMachine):
 
     @rule(fault=faults())
     def break_something(self, fault: Fault) -> None:
-        """A fault, if it can happen now."""
+        """Inject the fault, if it is possible now."""
         self.world.inject(fault)
 
     @rule(seconds=st.sampled_from([0.01, 0.3, 2.0, 10.0]))
     def wait(self, seconds: float) -> None:
-        """Time passes."""
+        """Advance the virtual time."""
         self.world.run(seconds)
 
     @precondition(lambda self: sum(self.world.faults_injected.values()) > self.settle_after)
     @rule()
     def settle(self) -> None:
-        """All faults end, and so it ends well."""
+        """Heal all faults, and check the final state."""
         settle(self.world)
         self.settle_after = sum(self.world.faults_injected.values())
 
     @invariant()
     def it_is_possible(self) -> None:
-        """The simulation itself stays within what can be."""
+        """Check that the simulation is in a state that could exist in reality."""
         if hasattr(self, "world"):
             self.world.check()
 

@@ -1,4 +1,4 @@
-"""A scheduler that nobody restarts for months holds no more than one that has just taken over."""
+"""A scheduler's model does not keep growing while it runs for months."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, 
 
 
 def replaced(world: World, count: int) -> int:
-    """Replace so many members, one after the other; how much the scheduler holds then, in bytes."""
+    """Replace `count` members in turn, and return the size of the scheduler's model in bytes."""
     for _ in range(count):
         oldest = durable(world).members[0].name
         by_name(world)[oldest].kill()
@@ -19,7 +19,7 @@ def replaced(world: World, count: int) -> int:
     return len(pickle.dumps(world.scheduler.model))
 
 
-def test_it_holds_nothing_of_members_that_were_replaced_long_ago() -> None:
+def test_the_model_does_not_grow_with_the_number_of_replaced_members() -> None:
     world = healthy(None, agents=5, cluster_size=3)
     few = replaced(world, MAX_FORMER_TASKS + 2)
     assert replaced(world, 12) < 1.2 * few

@@ -1,5 +1,4 @@
-"""Repairs, and whatever an operator orders, end the same, at whichever write of the record a
-scheduler is killed on the way."""
+"""Repairs and operator requests finish, at whichever save the scheduler is killed."""
 
 from __future__ import annotations
 
@@ -26,11 +25,11 @@ from tests.simulation.scenarios.worst_moments import (
 )
 
 FOR_GOOD = 1e6
-"""Seconds."""
+"""A number of seconds that outlasts any test."""
 
 
 def cluster() -> World:
-    """Three members and five agents, each with one scheduler at a time."""
+    """Return a healthy cluster of three on five agents, with one scheduler at a time."""
     return healthy(None, agents=5, cluster_size=3, keeps_sandboxes=True)
 
 
@@ -39,7 +38,7 @@ def drained(world: World) -> None:
 
 
 def silent(world: World) -> None:
-    """Mesos sees nothing of it."""
+    """Freeze the process of etcd-1, which Mesos does not notice."""
     etcd = by_name(world)["etcd-1"].etcd
     assert etcd is not None
     etcd.pause()
@@ -64,11 +63,11 @@ def _in_another_task(record: Record) -> bool:
 
 @frozen
 class Operation:
-    """What is ordered or happens, and how all is in the end."""
+    """A request or failure: how to start it, and how to tell that it has been handled."""
 
     begin: Callable[[World], None]
     recorded: Callable[[Record], Any]
-    """Whether that is on record: before that nobody was told that an order is accepted."""
+    """Tells whether the record has the operation.  Only then is a request reported as accepted."""
     done: Callable[[World], bool]
 
 
@@ -129,8 +128,8 @@ SLOW = ("more members", "rollout", "undone rollout", "drained agent", "maintenan
 @pytest.mark.parametrize(
     "name", [pytest.param(n, marks=pytest.mark.long if n in SLOW else ()) for n in OPERATIONS]
 )
-def test_a_scheduler_is_killed_at_every_write(name: str) -> None:
-    """Right before it, and right after it."""
+def test_an_operation_finishes_if_the_scheduler_is_killed_at_any_save(name: str) -> None:
+    """The scheduler is killed right before each save, and in another run right after it."""
     write = 1
     while all([_killed(name, write, None), _killed(name, write, 0.0)]):
         write += 1
@@ -138,7 +137,10 @@ def test_a_scheduler_is_killed_at_every_write(name: str) -> None:
 
 
 def _killed(name: str, write: int, seconds: float | None) -> bool:
-    """Whether it came to that write before all was done."""
+    """Run and check the operation with a crash at save number `write`.
+
+    Return whether it got as far as that save.
+    """
     operation, world = OPERATIONS[name], cluster()
     operation.begin(world)
     reach(world, lambda: operation.recorded(durable(world)))

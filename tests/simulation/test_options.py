@@ -67,6 +67,6 @@ def test_a_reseed_policy_can_be_given_as_text(policy):
         ({"config": CONFIG, "cluster_size": 5}, "cluster_size cannot be used with config"),
     ],
 )
-def test_a_value_that_is_not_understood_is_refused(arguments, error):
+def test_an_invalid_option_value_is_rejected(arguments, error):
     with pytest.raises(BadUsage, match=error):
         Options(**arguments)

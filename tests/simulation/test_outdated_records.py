@@ -39,8 +39,10 @@ def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 @pytest.mark.parametrize("new_master", [False, True])
-def test_the_master_shows_later_members(volume_size: float, *, new_master: bool) -> None:
-    """A new master knows them only after their agents have returned."""
+def test_former_members_do_not_serve_if_the_master_lists_later_members(
+    volume_size: float, *, new_master: bool
+) -> None:
+    """A new master knows the later members only after their agents have returned."""
     world = on_volumes(agents=5, volume_size=volume_size)
     save = len(world.records.history) - 1
     back = reseed_without_two(world) + (member_hosts(world) if new_master else [])
@@ -50,7 +52,7 @@ def test_the_master_shows_later_members(volume_size: float, *, new_master: bool)
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_only_a_backup_shows_the_reseed(volume_size: float) -> None:
+def test_former_members_do_not_serve_if_only_a_backup_shows_the_reseed(volume_size: float) -> None:
     """With sandboxes the master keeps running, because a new master may not show the seed's."""
     world = on_volumes(volume_size=volume_size, backup_interval=1800.0)
     save = len(world.records.history) - 1
@@ -60,7 +62,7 @@ def test_only_a_backup_shows_the_reseed(volume_size: float) -> None:
     assert_only_this_cluster_returns(world, cluster_id)
 
 
-def test_a_record_from_before_a_restore() -> None:
+def test_a_record_from_before_a_restore_does_not_revive_the_old_cluster() -> None:
     world = on_volumes(agents=6, backup_interval=1800.0)
     save, former = len(world.records.history) - 1, member_hosts(world)
     world.operator.restore(over_living=True)

@@ -1,7 +1,7 @@
-"""The simulation finds every planted bug, by an oracle of the invariant that it breaks.
+"""The simulation finds every planted bug, through an oracle of the invariant that it breaks.
 
-`WHERE_FOUND` says which seed was the first to find each when they were last looked for; a change of
-the simulation may move that, so all seeds that are allowed are tried after it.
+`WHERE_FOUND` has the seed that last found each bug.  A change to the simulation may invalidate that
+seed, so all other seeds below SEEDS_MAX are tried after it.
 """
 
 from __future__ import annotations
@@ -285,13 +285,13 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "what_is_rescinded_is_called_off": a_schedule_is_posted_again,
     "what_is_shown_is_all_there_is": a_namesake_is_hidden,
 }
-"""Of bugs that need what chance seldom brings about: a world in which it happens."""
+"""The scenario that exposes each bug that random schedules seldom find."""
 STORIES_END_WITHIN = 300.0
-"""Seconds after the last fault: five times what the real cores need in any of them."""
+"""The time allowed after the last fault: five times what the real code needs in any scenario."""
 
 
 def found(bug: PlantedBug) -> tuple[str, str, str]:
-    """Where the bug was found, by which oracle, and what that says."""
+    """Return where the bug was found, the oracle that found it, and the violation's message."""
     if bug.name not in STORIES:
         seed, outcome = found_by_chance(bug)
         return f"seed {seed}", outcome.oracle, outcome.violation
@@ -303,7 +303,7 @@ def found(bug: PlantedBug) -> tuple[str, str, str]:
 
 
 def found_by_chance(bug: PlantedBug) -> tuple[int, Outcome]:
-    """The first seed of the default mix that finds the bug, looked for where it last was."""
+    """Return a seed that finds the bug, and its outcome.  The recorded seed is tried first."""
     cores, known = bug.cores(), WHERE_FOUND.get(bug.name, 0)
     for seed in [known, *(s for s in range(SEEDS_MAX) if s != known)]:
         outcome = schedule.run(without_comparisons(seed), cores)
@@ -312,7 +312,7 @@ def found_by_chance(bug: PlantedBug) -> tuple[int, Outcome]:
     raise AssertionError(f"{bug.name}: not found within {SEEDS_MAX} seeds")
 
 
-def test_there_are_enough() -> None:
+def test_at_least_25_bugs_are_planted_and_each_has_a_description() -> None:
     assert len(registered()) >= 25
     for bug in registered().values():
         assert bug.description.endswith((".", ")", ").")), f"{bug.name} has no story"
@@ -344,17 +344,20 @@ SLOW = {
     "stays_after_a_kill",
     "the_clock_survives_progress",
 }
-"""Found after a second or more, by oracles that find another one, too: `make sim-planted`."""
+"""Bugs that take a second or more to find, and whose oracles also find another bug.
+
+`make sim-planted` runs them.
+"""
 
 
-def _each() -> Iterator[Any]:
+def _bug_parameters() -> Iterator[Any]:
     for name, bug in registered().items():
         marks = pytest.mark.long if name in SLOW else ()
         yield pytest.param(bug, id=name, marks=marks)
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("bug", list(_each()))
+@pytest.mark.parametrize("bug", list(_bug_parameters()))
 def test_a_planted_bug_is_found(bug: PlantedBug) -> None:
     where, oracle, violation = found(bug)
     assert oracle in bug.oracles, f"{where}: {violation}"

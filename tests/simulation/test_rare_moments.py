@@ -1,4 +1,4 @@
-"""What the real cores make of moments that chance seldom hits."""
+"""The real code handles faults whose timing random schedules seldom produce."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.simulation.scenarios import mesos_moments, outside_moments, rare_mome
 from tests.simulation.scenarios.worst_moments import durable, phase
 
 FIRST, SECOND = 1, 2
-"""Generations: the cluster goes on, or another one was begun in its place."""
+"""The generations of the original cluster and of a cluster that has replaced it."""
 
 HEALED = {
     rare_moments.two_are_dead: (FIRST, 5),
@@ -40,28 +40,30 @@ HEALED = {
 
 
 @pytest.mark.parametrize("story", HEALED, ids=lambda story: story.__name__)
-def test_all_is_well_in_the_end(story: Callable[[], World]) -> None:
+def test_the_cluster_ends_healthy_with_the_expected_generation_and_size(
+    story: Callable[[], World],
+) -> None:
     world = story()
     settle(world)
     assert phase(world) == "healthy"
     assert (durable(world).generation, len(durable(world).members)) == HEALED[story]
 
 
-def test_a_survivor_without_room_is_the_seed_once_it_has_some() -> None:
+def test_a_survivor_with_a_full_disk_becomes_the_seed_once_it_has_space() -> None:
     world = rare_moments.a_seed_finds_no_room()
     settle(world)
     assert [one.member for one in durable(world).reseeds] == ["etcd-3"]
     assert phase(world) == "healthy"
 
 
-def test_an_older_backup_is_not_restored_unasked() -> None:
+def test_an_older_backup_is_not_restored_automatically() -> None:
     world = rare_moments.the_newest_backup_is_damaged()
     settle(world)
     assert phase(world) == "lost"
     assert durable(world).restores == ()
 
 
-def test_a_cluster_that_was_let_go_serves_on_without_us() -> None:
+def test_a_cluster_that_was_moved_out_keeps_serving_without_mesos_tasks() -> None:
     world = outside_moments.a_cluster_is_let_go()
     settle(world)
     assert phase(world) == "uninstalling"

@@ -1,4 +1,4 @@
-"""All members die: what the real cores make of the backups that are left, in a simulated world."""
+"""Tests of restores from backups after all members of a simulated cluster have died."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FETCHING = 2
 
 
 def lost(**options: Any) -> World:
-    """A world whose members have all died after their first backup began to count."""
+    """Return a world whose members have all died after their first backup was verified."""
     world = World(Options(seed=1, backup_interval=1800.0, **options))
     world.start()
     counted = world.ledger.checks
@@ -41,7 +41,7 @@ def lost(**options: Any) -> World:
 
 
 def ended(world: World) -> tuple[str, int, dict[Code, str]]:
-    """The phase, how many restores succeeded, and what is waited for, once all is at rest."""
+    """Settle the world, and return the phase, the number of restores, and the wait reasons."""
     settle(world)
     model = world.scheduler.model
     assert model is not None
@@ -49,21 +49,21 @@ def ended(world: World) -> tuple[str, int, dict[Code, str]]:
     return model.phase, len(model.record.restores), told
 
 
-def test_a_lost_cluster_is_restored_unasked() -> None:
+def test_a_lost_cluster_is_restored_automatically_if_that_is_enabled() -> None:
     assert ended(lost(restore_automatic=True))[:2] == ("healthy", 1)
 
 
-def test_a_lost_cluster_is_restored_when_the_operator_says_so() -> None:
+def test_a_lost_cluster_is_restored_when_the_operator_requests_it() -> None:
     assert ended(lost(restore_answered=True))[:2] == ("healthy", 1)
 
 
-def test_a_lost_cluster_waits_for_him() -> None:
+def test_a_lost_cluster_waits_for_the_operator_by_default() -> None:
     phase, restores, waits = ended(lost())
     assert (phase, restores) == ("lost", 0)
     assert Code.RESTORE_NOT_AUTOMATIC in waits
 
 
-def test_a_damaged_backup_is_refused_by_its_name() -> None:
+def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
     world = lost(restore_automatic=True)
     newest = world.operator.restorable()[-1].name
     world.inject(BackupRots(pick=1))
@@ -72,7 +72,7 @@ def test_a_damaged_backup_is_refused_by_its_name() -> None:
     assert f"{newest} is damaged" in waits[Code.RESTORE_GIVEN_UP]
 
 
-def test_the_one_before_it_is_taken_where_that_is_allowed() -> None:
+def test_the_previous_backup_is_restored_if_older_backups_are_allowed() -> None:
     world = lost(restore_automatic=True, restore_older=True)
     before = world.operator.restorable()[-2].name
     world.inject(BackupRots(pick=1))
@@ -82,8 +82,8 @@ def test_the_one_before_it_is_taken_where_that_is_allowed() -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.0, 1.0])
-def test_an_address_is_void_with_the_scheduler_that_gave_it_out(seconds: float) -> None:
-    """The next one lends it anew, and the member that fetches it is the same."""
+def test_a_restore_continues_on_the_same_member_after_a_scheduler_failover(seconds: float) -> None:
+    """The download URL dies with the scheduler that issued it, and the next one issues another."""
     world = lost(restore_automatic=True)
     killed: list[str] = []
 
@@ -102,7 +102,7 @@ def test_an_address_is_void_with_the_scheduler_that_gave_it_out(seconds: float) 
     assert killed == [f"{world.ledger.saved_record.restores[0].member}-1"]
 
 
-def test_a_new_cluster_begins_from_what_another_one_left() -> None:
+def test_a_new_cluster_starts_from_another_clusters_backup() -> None:
     world = World(Options(seed=1, backup_interval=1800.0, restore_from=True))
     world.start()
     assert ended(world)[:2] == ("healthy", 1)
@@ -111,7 +111,7 @@ def test_a_new_cluster_begins_from_what_another_one_left() -> None:
     assert any(key.startswith("before-") for key in keys)
 
 
-def test_a_new_cluster_waits_for_its_backup_and_never_begins_empty() -> None:
+def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> None:
     options = Options(seed=1, backup_interval=1800.0, restore_from=True, backups_lost=True)
     world = World(options)
     world.network.cut("scheduler-a", BACKUP_ENDPOINT)
@@ -123,7 +123,7 @@ def test_a_new_cluster_waits_for_its_backup_and_never_begins_empty() -> None:
     assert Code.RESTORE_GIVEN_UP in waits
 
 
-def test_a_used_flag_restores_nothing_if_the_target_returns_late() -> None:
+def test_restore_from_is_not_applied_twice_if_the_target_returns_late() -> None:
     world = healthy(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
     world.run(20.0)
     lose_data(world, 3)

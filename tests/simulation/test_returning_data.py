@@ -1,4 +1,4 @@
-"""Data that was not found, or whose member was declared dead, counts again when it turns up."""
+"""Data that was not found, or whose member was declared dead, is used again when it returns."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_members_restart_when_their_disks_are_mounted(options: dict[str, Any]) -
     assert_restarted(scenarios.disks_are_mounted_late(**options))
 
 
-def test_the_next_scheduler_keeps_looking_and_the_phase_stays_lost() -> None:
+def test_the_next_scheduler_keeps_looking_for_data_and_the_phase_stays_lost() -> None:
     world = without_disks()
     world.scheduler.kill()
     reach(world, lambda: phase(world) == "lost")
@@ -49,7 +49,7 @@ def test_members_that_were_declared_dead_restart_one_by_one() -> None:
 
 
 @pytest.mark.parametrize("mounted", [True, False])
-def test_a_reseed_looks_again_before_it_chooses_a_seed(mounted: bool) -> None:
+def test_a_reseed_looks_for_data_again_before_it_chooses_a_seed(mounted: bool) -> None:
     world, late = scenarios.a_majority_is_not_found(auto_reseed=False)
     world.run(12.0)
     for host in late if mounted else ():
@@ -62,7 +62,7 @@ def test_a_reseed_looks_again_before_it_chooses_a_seed(mounted: bool) -> None:
         assert [kept.task.id[-2:] for kept in durable(world).leftovers] == ["-3", "-3"]
 
 
-def test_a_look_that_finds_nothing_does_not_end_the_reseed() -> None:
+def test_a_search_that_finds_no_data_does_not_cancel_the_reseed() -> None:
     """The agents have new IDs, so the members' earlier tasks stay unreachable."""
     world = scenarios.written_to(**VOLUMES)
     for host in hosts_with_executors(world)[1:]:
@@ -80,7 +80,8 @@ def test_a_look_that_finds_nothing_does_not_end_the_reseed() -> None:
 def test_data_that_turns_up_after_a_restore_is_read(options: dict[str, Any]) -> None:
     world = without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
     reach(world, lambda: phase(world) == "healthy")
-    world.run(130.0)  # more looks than the three launches that an unreadable leftover gets
+    # The searches in this time exceed the three launches that an unreadable leftover gets.
+    world.run(130.0)
     assert_writes_recoverable(mount_all(world))
 
 
@@ -89,7 +90,7 @@ def test_a_member_that_was_declared_dead_is_read_after_a_restore() -> None:
 
 
 @pytest.mark.parametrize("mounted", [True, False])
-def test_a_restore_looks_again_before_it_destroys_empty_volumes(mounted: bool) -> None:
+def test_a_restore_looks_for_data_again_before_it_destroys_empty_volumes(mounted: bool) -> None:
     world = without_disks(**FULL_AGENTS)
     world.operator.restore()
     reach(world, lambda: phase(world) == "restoring")
@@ -102,7 +103,7 @@ def test_a_restore_looks_again_before_it_destroys_empty_volumes(mounted: bool) -
     reach(world, lambda: bool(durable(world).restores))
 
 
-def test_a_restore_that_is_requested_during_a_look_follows_it() -> None:
+def test_a_restore_requested_during_a_search_for_data_is_deferred() -> None:
     world = without_disks(size=1, backup_interval=1800.0)
     reach(world, lambda: durable(world).members[0].tasks[-1].id == "etcd-1-3")
     world.operator.restore()

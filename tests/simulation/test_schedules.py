@@ -1,5 +1,7 @@
-"""Schedules: they end well on the real cores, the same seed gives the same trace, and a world that
-cannot exist is refused."""
+"""Tests of random fault schedules.
+
+The real code passes them, the same seed gives the same trace, and an impossible world is rejected.
+"""
 
 from __future__ import annotations
 
@@ -96,16 +98,19 @@ REGRESSIONS = {
     54000671: "an oracle minded the --initial-cluster of a member that goes on from its data",
     54004495: "an oracle blamed our scheduler for a last start of another framework's member",
 }
-"""Seeds that once found a bug, and which."""
+"""Seeds that once found a bug, with a description of that bug."""
 
 
 ASK_ALL = (152, 49, 53, 46, 35, 25, 57, 13)
-"""Seeds that ask every oracle, tried first.  152 has two clusters that serve at once, a rarity."""
+"""Seeds that together run every oracle, and are tried first.
+
+Seed 152 has the rare case of two clusters that serve at once.
+"""
 SEEDS_MOST = 300
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_schedules_of_the_real_cores_keep_every_invariant(seed: int) -> None:
+def test_random_schedules_keep_every_invariant(seed: int) -> None:
     assert schedule.run(draw(seed, registered())).violation == ""
 
 
@@ -115,7 +120,7 @@ def test_recorded_schedules_keep_every_invariant(seed: int) -> None:
 
 
 @pytest.mark.timeout(1200)
-def test_every_oracle_is_asked() -> None:
+def test_every_oracle_runs_in_some_schedule() -> None:
     report = Report()
     for seed in (*ASK_ALL, *range(SEEDS_MOST)):
         report.add(schedule.run(draw(seed, registered())))
@@ -126,11 +131,11 @@ def test_every_oracle_is_asked() -> None:
 
 
 @pytest.mark.parametrize("seed", REGRESSIONS, ids=str)
-def test_what_was_found_once_stays_repaired(seed: int) -> None:
+def test_seeds_that_once_found_a_bug_pass(seed: int) -> None:
     assert schedule.run(without_comparisons(seed)).violation == ""
 
 
-def test_one_seed_gives_one_trace_whatever_hashes_are() -> None:
+def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
     def trace(hash_seed: str) -> bytes:
         command = [sys.executable, "-m", "etcdmesos.cli.sim", "-seed=5"]
         environment = dict(os.environ, PYTHONHASHSEED=hash_seed)
@@ -140,7 +145,7 @@ def test_one_seed_gives_one_trace_whatever_hashes_are() -> None:
     assert trace("1") == trace("2")
 
 
-def test_a_trace_changes_nothing() -> None:
+def test_tracing_does_not_change_the_outcome() -> None:
     options = draw(6, registered())
     silent = schedule.run(options)
     told = schedule.run(options, write=lambda _: None)
@@ -148,7 +153,7 @@ def test_a_trace_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_the_same_event_on_the_same_model_leads_to_the_same(seed: int) -> None:
+def test_the_step_function_is_deterministic(seed: int) -> None:
     cores = real_cores()
 
     def step(model: Model, event: Event, now: float) -> Step[Model, Record]:
@@ -171,7 +176,7 @@ def test_seeds_draw_different_worlds() -> None:
 
 @pytest.mark.parametrize("kind", registered().values(), ids=lambda kind: kind.name)
 def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
-    """Alone in a healthy cluster of three, it leaves a world that can exist and that ends well."""
+    """Each fault is injected alone into a healthy cluster of three."""
     size = 4096.0 if kind.group == "volumes" else 0.0
     outsiders = 3 if kind.group in ("outsiders", "flags") else 0
     logged = 10.0 if kind.group == "change_log" else 0.0
@@ -179,7 +184,8 @@ def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
     world = World(evolve(options, change_log_interval=logged, proxy=kind.group == "proxy"))
     world.start()
     world.run(10.0 + logged)
-    masters.schedule_maintenance(world, "of-somebody-else")  # so there is one to be posted again
+    # One fault needs an existing schedule that it can post again.
+    masters.schedule_maintenance(world, "of-somebody-else")
     fault = kind(pick=8, seconds=5.0)
     assert fault.available(world)
     world.inject(fault)
@@ -190,7 +196,7 @@ def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
 
 
 @pytest.mark.parametrize("kind", registered().values(), ids=lambda kind: kind.name)
-def test_a_fault_is_written_as_it_is_made(kind: type[Fault]) -> None:
+def test_the_repr_of_a_fault_evaluates_to_an_equal_fault(kind: type[Fault]) -> None:
     fault = kind(pick=3, seconds=1.5)
     assert eval(repr(fault), {kind.name: kind}) == fault  # noqa: S307
 
@@ -210,7 +216,9 @@ def test_a_world_that_cannot_exist_is_refused() -> None:
     [{"cluster_size": 1}, {"cluster_size": 5, "agents": 5}, {"etcd_version": "3.4.23"}],
     ids=str,
 )
-def test_without_faults_it_is_healthy_and_keeps_what_was_written(change: dict[str, Any]) -> None:
+def test_a_cluster_with_only_repeated_updates_stays_healthy_and_keeps_its_writes(
+    change: dict[str, Any],
+) -> None:
     options = evolve(Options(seed=2, faults={"UpdateRepeated": 1.0}), **change)
     outcome = schedule.run(options)
     assert outcome.violation == ""

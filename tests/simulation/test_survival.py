@@ -18,6 +18,7 @@ CALM = {"probe_interval_seconds": 5.0}
 
 
 def row(failure, *, agents=6, zones=3, seeds=1, advise=True, **settings):
+    """Return the survival report's result for one failure under these scheduler settings."""
     config = SchedulerConfig(master="zk://zk1:2181/mesos", **settings)
     world = {"agents": agents, "zones": zones, "seeds": seeds}
     return survival_report(config, failures=[failure], advise=advise, **world)[failure]

@@ -1,4 +1,4 @@
-"""What was read from a corrupt leader is never restored.  The oracles check each snapshot."""
+"""A change log read from a corrupt leader is never restored.  The oracles check each snapshot."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.simulation.schedule import settle
-from tests.simulation.scenarios import corruption_moments as moments
+from tests.simulation.scenarios import corruption_moments as scenarios
 from tests.simulation.scenarios.log_moments import followed
 from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
 
@@ -17,8 +17,8 @@ def has_marks(world):
     return any(file.endswith(".suspect") for files in folders for file in files)
 
 
-def test_the_log_is_read_again_and_a_backup_is_taken():
-    world = moments.a_corrupt_leader_is_followed()
+def test_a_suspect_log_is_read_again_and_a_new_backup_is_taken():
+    world = scenarios.a_corrupt_leader_is_followed()
     assert has_marks(world)
     assert world.storage.intact_backups()[-1].reason == FOR_CHANGE_LOG
     assert len(restorable_windows(world.scheduler.model)) == 1
@@ -27,33 +27,33 @@ def test_the_log_is_read_again_and_a_backup_is_taken():
 
 def test_a_corrupt_member_that_was_not_watched_leaves_the_log_alone():
     world = followed(compare_interval=20.0)
-    moments.damage(next(one for one in world.etcd.processes if one.raft.leadership is None))
-    moments.until_marked(world)
+    scenarios.damage(next(one for one in world.etcd.processes if one.raft.leadership is None))
+    scenarios.until_marked(world)
     settle(world, 300.0)
     assert not has_marks(world)
 
 
 @pytest.mark.parametrize("found", [False, True], ids=["before the verdict", "before the marks"])
-def test_the_next_scheduler_marks_the_log(found):
-    world = moments.a_wrong_history_is_stored()
+def test_the_next_scheduler_marks_the_log_as_suspect(found):
+    world = scenarios.a_wrong_history_is_stored()
     if found:
-        moments.until_marked(world)
+        scenarios.until_marked(world)
     assert not has_marks(world)
     world.scheduler.kill()
     world.run(120.0)
     assert has_marks(world)
-    moments.fetch_every_revision(world)
+    scenarios.fetch_every_revision(world)
     settle(world, 300.0)
 
 
 def test_the_log_is_marked_if_the_leader_dies_after_one_difference():
-    world = moments.a_wrong_history_is_stored()
+    world = scenarios.a_wrong_history_is_stored()
     reach(world, lambda: world.scheduler.model.comparison.last_result.differing)
     [leader] = world.scheduler.model.comparison.last_result.differing
     by_name(world)[leader].kill()
     world.run(120.0)
     assert has_marks(world)
-    moments.fetch_every_revision(world)
+    scenarios.fetch_every_revision(world)
 
 
 def recovered_keys(world):
@@ -71,8 +71,8 @@ def test_a_recovery_skips_the_suspect_log(survivors, full):
     for other in others:
         world.network.cut(lagging.container.host.name, other.container.host.name)
     world.operator.pause(300)
-    moments.the_leader_loses_a_write(world)
-    moments.until_marked(world)
+    scenarios.the_leader_loses_a_write(world)
+    scenarios.until_marked(world)
     world.storage.full = full
     reach(world, lambda: has_marks(world) or (full and world.scheduler.model.follower.discarded))
     history = dict(others[0].etcd.raft.state.keys)

@@ -64,6 +64,6 @@ def test_a_case_finds_a_planted_bug() -> None:
         ("pause/1/MasterAway/endless", "must be one of short, long"),
     ],
 )
-def test_a_wrong_case_is_rejected(text: str, says: str) -> None:
+def test_an_invalid_case_name_is_rejected(text: str, says: str) -> None:
     with pytest.raises(BadUsage, match=says):
         sweep.parse(text)

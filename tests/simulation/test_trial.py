@@ -1,4 +1,4 @@
-"""The simulation for any controller: the world on docs/library/simulation.md runs unchanged."""
+"""The example in docs/library/simulation.md, which simulates another controller, runs unchanged."""
 
 import importlib
 import sys
@@ -12,28 +12,28 @@ from tests.support.pages import blocks
 
 @pytest.fixture
 def example(tmp_path, monkeypatch):
-    """All names of the page, beside the controller of docs/library/statemachine.md."""
+    """Run the page's code with the controller of docs/library/statemachine.md; yield its
+    globals."""
     chart, controller, *_ = blocks("library/statemachine.md")
     (tmp_path / "failover.yaml").write_text(chart)
     (tmp_path / "failover.py").write_text(controller)
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     scope = {"__name__": "databases"}
-    exec("\n".join(blocks("library/simulation.md")), scope)  # noqa: S102 - what the page tells people to write
+    exec("\n".join(blocks("library/simulation.md")), scope)  # noqa: S102 - our own manual
     yield scope
     del sys.modules["failover"]
 
 
-def test_the_example(example):
-    """Its tests pass: nothing breaks it, and planted bugs are found."""
+def test_the_five_tests_of_the_documented_example_pass(example):
     tests = [test for name, test in example.items() if name.startswith("test_")]
     assert len(tests) == 5
     for test in tests:
         test()
 
 
-def test_the_controller_hears_what_is_observed(example):
-    """As in `faulty_world`; while it is dead, nobody does."""
+def test_events_reach_the_controller_only_while_it_runs(example):
+    """`faulty_world` behaves the same way."""
     world = example["Databases"]()
     asked = importlib.import_module("failover").FailoverAsked()
     world.hear(asked)
@@ -45,7 +45,7 @@ def test_the_controller_hears_what_is_observed(example):
     assert (world.model.phase, world.model.primary) == ("serving", "db-2")
 
 
-def test_one_seed_gives_one_trace(example):
+def test_the_same_seed_gives_the_same_trace(example):
     def trace():
         lines = []
         example["Databases"](3, lines.append).go()
@@ -55,7 +55,7 @@ def test_one_seed_gives_one_trace(example):
     assert any(" fault " in line for line in trace())
 
 
-def test_a_trial_without_machines_says_who_is_missing(example):
+def test_a_trial_without_machines_names_the_missing_machine(example):
     class Nowhere(example["Databases"]):
         machines = ()
 
@@ -65,7 +65,7 @@ def test_a_trial_without_machines_says_who_is_missing(example):
 
 @pytest.mark.parametrize("kind", ACCIDENTS, ids=lambda kind: kind.name)
 def test_every_accident_can_happen_and_heals(kind, example):
-    """Alone, at any target."""
+    """Each accident is injected alone, at each target."""
     for pick in range(8):
         world = example["Databases"]()
         world.program.start()

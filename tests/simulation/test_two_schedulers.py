@@ -1,4 +1,4 @@
-"""Two schedulers in one world: one acts, the other takes over; the operator ends what they run."""
+"""Tests of failovers and uninstalls in a world with an active and a standby scheduler."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from etcdmesos.simulation.world import World
 
 SESSION = 4.0
 TAKEOVER = 1.5 * SESSION + 2.0
-"""Seconds: two looks of the servers at a session that ended in between, and the takeover."""
+"""Seconds for ZooKeeper's periodic check to expire a session, and for the standby to take over."""
 
 
 def healthy_world() -> World:
@@ -42,7 +42,7 @@ def healthy_world() -> World:
     ],
     ids=lambda fault: fault.name,
 )
-def test_the_other_takes_over_and_nothing_else_changes(fault: Fault) -> None:
+def test_the_standby_takes_over_and_no_executor_is_restarted(fault: Fault) -> None:
     world = healthy_world()
     before, running = world.scheduler, world.mesos.executors()
     epoch = before.epoch
@@ -56,9 +56,11 @@ def test_the_other_takes_over_and_nothing_else_changes(fault: Fault) -> None:
     assert world.mesos.executors() == running
 
 
-def test_who_was_replaced_while_it_was_cut_off_ends_and_changes_nothing() -> None:
-    """Without an election: one is cut off from all, another takes over and replaces a member, and
-    then the first one is back."""
+def test_a_scheduler_that_was_replaced_while_cut_off_exits_and_changes_nothing() -> None:
+    """There is no election.
+
+    The second scheduler replaces a member before the first one returns.
+    """
     world = World(Options(seed=1, agents=5, elected=False))
     world.start()
     world.run(20.0)
@@ -78,8 +80,7 @@ def test_who_was_replaced_while_it_was_cut_off_ends_and_changes_nothing() -> Non
     settle(world)
 
 
-def test_an_uninstalled_cluster_leaves_nothing() -> None:
-    """Tasks, framework and record: the scheduler that was told to ends them, and itself."""
+def test_an_uninstall_leaves_no_record_executor_or_etcd() -> None:
     world = healthy_world()
     world.settings = evolve(world.settings, run_mode=RunMode.UNINSTALL)
     for scheduler in world.schedulers:

@@ -103,6 +103,8 @@ def test_a_cluster_that_is_lost_during_a_rollback_is_restored_from_the_undo() ->
 
 
 def fail_the_first_copy(world: World, until: type[orders.Order]) -> None:
+    """Fill the disk of the first member that is asked for a copy, until `until` is sent."""
+
     def fill_disk(order: orders.Order) -> None:
         disk = host_of(world, order).disk
         disk.full = True

@@ -1,4 +1,7 @@
-"""A wait ends with its cause.  The oracles check that no acknowledged write is lost."""
+"""The scheduler stops waiting as soon as the cause is gone.
+
+The oracles check that no acknowledged write is lost.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,7 @@ def test_a_readdressed_majority_is_reseeded_at_once(
     assert phase(world) == "healthy"
 
 
-def test_the_newest_copy_wins_at_a_new_address() -> None:
+def test_the_newest_copy_becomes_the_seed_although_its_address_changed() -> None:
     world = the_newest_copies_are_readdressed()
     settle(world, 300.0)
     seed = durable(world).member(durable(world).reseeds[0].member)
@@ -131,7 +134,7 @@ def test_a_rebuilt_record_knows_the_new_addresses(lost_after: float) -> None:
 
 @pytest.mark.parametrize("victim", ["scheduler", "executor", "disk"])
 @pytest.mark.parametrize("command", [orders.MeasureCopy, orders.Seed])
-def test_an_interrupted_reseed_ends_at_the_new_address(
+def test_an_interrupted_reseed_finishes_at_the_new_address(
     command: type[orders.Order], victim: str
 ) -> None:
     world = written_to(1)

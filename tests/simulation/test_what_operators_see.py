@@ -67,7 +67,7 @@ class Watched(ToldWorld):
             self.mesos.power_off(self.scheduler.model.record.member(name).hostname)
 
     def longest_outage(self):
-        """The last write before it, and the first one after it."""
+        """Return the times of the writes before and after the longest gap between writes."""
         return max(pairwise(self.writes), key=lambda pair: pair[1] - pair[0])
 
     def statuses(self, seconds):
@@ -179,7 +179,7 @@ def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
     assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
 
 
-def test_an_incident_admits_a_loss_whose_event_was_never_stored(world):
+def test_an_incident_reports_a_data_loss_whose_event_was_never_stored(world):
     """A scheduler that is killed loses the events of its last second."""
     world.switch_off("etcd-1", "etcd-2")
     world.run(400.0)
@@ -240,7 +240,7 @@ def test_losing_the_master_or_the_scheduler_is_no_incident(world):
     assert world.incidents() == []
 
 
-def test_a_dry_run_knows_the_silent_members_that_status_knows(world):
+def test_a_dry_run_and_the_status_list_the_same_silent_members(world):
     world.switch_off("etcd-1", "etcd-2")
     world.run(65.0)
     silent = [one["member"] for one in world.status()["findings"] if one["name"] == "silent"]
@@ -382,7 +382,7 @@ def test_the_worst_status_fits_one_screen(tmp_path):
     ],
     ids=["waits for Mesos", "never says down", "takes degraded for an outage"],
 )
-def test_the_oracle_finds_a_planted_bug(world, monkeypatch, function, bug, lost):
+def test_the_headline_oracle_finds_a_planted_bug(world, monkeypatch, function, bug, lost):
     monkeypatch.setattr(availability, function, bug)
     world.switch_off(*lost)
     with pytest.raises(Violation, match="the_headline_is_true"):

@@ -1,4 +1,4 @@
-"""What the real cores make of the worst moments to lose a quorum in."""
+"""The real code handles the scenarios in `scenarios/quorum_risks.py`."""
 
 from __future__ import annotations
 
@@ -22,23 +22,24 @@ from tests.simulation.scenarios.worst_moments import (
 )
 
 
-def test_the_one_that_has_more_is_the_seed() -> None:
+def test_the_survivor_with_the_most_writes_becomes_the_seed() -> None:
     world = one_is_behind()
     settle(world)
     assert [one.member for one in durable(world).reseeds] == [AHEAD]
     assert phase(world) == "healthy"
 
 
-def test_a_removal_in_flight_may_leave_a_quorum_to_those_out_of_reach() -> None:
-    """They are waited for until Mesos has given them up, and it is said that they may serve."""
+def test_a_reseed_is_unproven_if_a_pending_removal_may_leave_others_a_quorum() -> None:
+    """The scheduler waits until Mesos marks the others unreachable, and reports that they may
+    serve."""
     world = a_removal_is_in_flight()
     assert [(one.member, one.proven) for one in durable(world).reseeds] == [("etcd-5", False)]
     settle(world)
     assert phase(world) == "healthy"
 
 
-def test_a_stranger_is_never_given_up() -> None:
-    """Mesos knows nothing of a voter that somebody else added: the operator is waited for."""
+def test_a_voter_that_was_added_by_hand_blocks_an_automatic_reseed() -> None:
+    """Mesos knows nothing about that voter, so the scheduler waits for the operator."""
     world = a_stranger_votes()
     assert durable(world).reseeds == ()
     model = world.scheduler.model
@@ -49,8 +50,8 @@ def test_a_stranger_is_never_given_up() -> None:
     assert durable(world).reseeds == ()
 
 
-def test_a_cluster_that_refuses_to_say_how_it_is_serves_on() -> None:
-    """A refusal is an answer: nobody is stopped, and nobody replaced."""
+def test_members_that_deny_all_probes_are_not_reseeded_or_replaced() -> None:
+    """A denial shows that the member is running."""
     world = etcd_refuses_to_say_anything()
     settle(world)
     assert phase(world) == "healthy"
@@ -58,8 +59,8 @@ def test_a_cluster_that_refuses_to_say_how_it_is_serves_on() -> None:
     assert durable(world).next_member == 6
 
 
-def test_who_is_to_restart_waits_until_the_others_are_a_quorum() -> None:
-    """Then it goes on from its data."""
+def test_a_restart_waits_until_the_other_members_form_a_quorum() -> None:
+    """The member then restarts with its data."""
     world = a_restart_would_cost_the_quorum()
     assert len(by_name(world)) == 3
     settle(world)
@@ -70,16 +71,16 @@ def test_who_is_to_restart_waits_until_the_others_are_a_quorum() -> None:
     assert [one.id for one in last.tasks] == [f"{AHEAD}-2"]
 
 
-def test_who_ends_while_a_rollout_is_undone_gets_what_all_had() -> None:
-    """So the way back has an end."""
+def test_a_member_that_dies_during_a_rollouts_undo_gets_the_old_resources() -> None:
+    """Otherwise the undo might never finish."""
     world = a_rollout_is_undone()
     reach(world, lambda: cpus(world) == [1.0] * 5)
     settle(world)
     assert phase(world) == "healthy"
 
 
-def test_who_ends_after_a_rollout_was_undone_gets_what_all_have() -> None:
-    """The flags still say what was given up."""
+def test_a_member_that_dies_after_a_rollouts_undo_gets_the_old_resources() -> None:
+    """The flags still have the values of the undone rollout."""
     world = a_rollout_was_undone()
     settle(world)
     assert phase(world) == "healthy"

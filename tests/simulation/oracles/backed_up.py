@@ -1,4 +1,4 @@
-"""Traces for the oracles on backups: kept and broken."""
+"""Passing and failing traces for the oracles on backups."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def name(hour: int = 12, origin: str = OURS) -> str:
 
 
 def manifest(hour: int = 12, **changes: Any) -> Manifest:
-    made = Manifest(
+    default = Manifest(
         name=name(hour),
         cluster="simulated",
         cluster_id="c1",
@@ -41,15 +41,20 @@ def manifest(hour: int = 12, **changes: Any) -> Manifest:
         sha256="ab",
         tool="test",
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def counts(*, sound: bool = True, revision: int = 1, **changes: Any) -> f.BackupCompleted:
+    """Return the fact that a backup is complete.
+
+    `sound` and `revision` describe the stored file, and `changes` go into its manifest.
+    """
     return f.BackupCompleted(manifest=manifest(**changes), sound=sound, revision=revision)
 
 
 def order(hour: int = 12, number: int = 1, kept: Kept | None = None) -> f.CommandSent:
-    what: dict[str, Any] = {
+    """Return the fact that etcd-<number> is asked to upload a backup, or the snapshot `kept`."""
+    fields: dict[str, Any] = {
         "task_id": f"etcd-{number}-1",
         "epoch": 1,
         "name": name(hour),
@@ -57,16 +62,16 @@ def order(hour: int = 12, number: int = 1, kept: Kept | None = None) -> f.Comman
         "seconds": 60.0,
         "idle_seconds": 5.0,
     }
-    sent = orders.BackupKept(**what, kept=kept) if kept else orders.Backup(**what)
-    data = orders.encode(sent)
+    command = orders.BackupKept(**fields, kept=kept) if kept else orders.Backup(**fields)
+    data = orders.encode(command)
     return make.released(c.SendMessage(executor_id="x", agent_id="a", data=data))
 
 
 def removed(hour: int = 9, origin: str = OURS, **changes: Any) -> f.BackupRemoved:
-    made = f.BackupRemoved(
+    default = f.BackupRemoved(
         name=name(hour, origin), age=7200.0, counted=True, abandoned=False, left=(manifest(),)
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def settled(**view: Any) -> f.Settled:
@@ -119,7 +124,7 @@ CASES = {
         "s away",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""
 
 REFUSED = (
     ("only_the_sound_count", (*BEGUN, order(), counts(revision=0)), "states revision 1, but has 0"),
@@ -156,7 +161,7 @@ REFUSED = (
         "is abandoned after it was verified",
     ),
 )
-"""More that is refused: oracle, trace, what it says."""
+"""More failing traces, as (oracle, trace, part of the message)."""
 ACCEPTED = (
     ("one_backup_at_a_time", (*BEGUN, order(), COUNTED, make.released(OPEN), order(13))),
     ("old_ones_go_after_newer_ones_count", (ON_RECORD, removed(left=(manifest(), manifest(13))))),

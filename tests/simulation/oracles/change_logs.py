@@ -1,4 +1,4 @@
-"""Traces for the oracles on the change log: kept and broken."""
+"""Passing and failing traces for the oracles on the change log."""
 
 from __future__ import annotations
 
@@ -71,4 +71,4 @@ CASES = {
         "3 empty segments are stored within 20 s",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""

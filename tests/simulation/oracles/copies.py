@@ -1,4 +1,4 @@
-"""Traces for the ground-truth oracles: kept and broken."""
+"""Passing and failing traces for the ground-truth oracles."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def wrote(key: str, cluster: str, revision: int, at: float = 10.0) -> f.WriteAck
 
 
 def replaced(*copies: f.Copy) -> tuple[f.Fact, ...]:
-    """An empty cluster replaces the first one, while these copies exist."""
+    """Return a trace in which an empty cluster replaces the first one while `copies` exist."""
     return began("c2", copies=copies), announced("c2")
 
 
 def at_rest(cluster: str, *keys: str, copies: tuple[f.Copy, ...] = ()) -> f.DataAtRest:
-    """`cluster` is "" if none serves."""
+    """Return the state of the data at the end of a run.  `cluster` is "" if none serves."""
     census = f.Census(now=100.0, copies=copies)
     return f.DataAtRest(cluster=cluster, keys=frozenset(keys) if cluster else None, census=census)
 
@@ -71,4 +71,4 @@ CASES = {
         "the volume with data/etcd-1 on agent-1 is destroyed, but holds a member's data",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""

@@ -1,4 +1,4 @@
-"""Traces for the oracles on corruption: kept and broken."""
+"""Passing and failing traces for the oracles on corruption."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.simulation.oracles import backed_up, make, reseedings
 
 
 def damaged(*numbers: int, voters: tuple[int, ...] = (1, 2, 3)) -> f.DamageChanged:
-    """These members have the same wrong value."""
+    """Return the fact that these members have the same wrong value."""
     return f.DamageChanged(
         cluster="c1",
         voters=frozenset(f"id-{number}" for number in voters),
@@ -24,6 +24,7 @@ def damaged(*numbers: int, voters: tuple[int, ...] = (1, 2, 3)) -> f.DamageChang
 
 
 def marked(number: int, reseed: Reseed | None = None) -> f.Stored:
+    """Return the save of a record that marks etcd-<number> as corrupt."""
     members = tuple(make.member(n, id=f"id-{n}", corrupt=n == number) for n in (1, 2, 3))
     return make.stored(evolve(make.SERVED, members=members, reseed=reseed))
 
@@ -84,4 +85,4 @@ CASES = {
         "the data of etcd-1 is destroyed 60 s after its removal",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""

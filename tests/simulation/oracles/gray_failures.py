@@ -1,4 +1,4 @@
-"""Traces for the oracles on gray failures: kept and broken."""
+"""Passing and failing traces for the oracles on gray failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Traces for the oracles on several schedulers: kept and broken."""
+"""Passing and failing traces for the oracles on competing schedulers."""
 
 from __future__ import annotations
 
@@ -61,4 +61,4 @@ CASES = {
         "2 schedulers consider themselves active",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""

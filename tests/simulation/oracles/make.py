@@ -1,4 +1,4 @@
-"""Facts for the oracles' tests: a small cluster's story, to be told right and wrong."""
+"""Builders for the facts, records and commands in the traces of the oracles' tests."""
 
 from __future__ import annotations
 
@@ -34,25 +34,26 @@ NOWHERE = MasterState(
 
 
 def verdict(oracle: str, *facts: f.Fact, settings: Settings = SETTINGS) -> str:
-    """What this oracle alone says of a trace: "" when it accepts it."""
-    (chosen,) = [one for one in registered() if one.name == oracle]
+    """Run one oracle over a trace, and return the violation's message, or "" if there is none."""
+    (chosen,) = [candidate for candidate in registered() if candidate.name == oracle]
     judge = Judge(Ledger(settings), [chosen])
     try:
         for fact in facts:
             judge.see(fact)
-    except Violation as broken:
+    except Violation as violation:
         # The message quotes the invariant.
-        return broken.detail if chosen.invariant.quote in str(broken) else str(broken)
+        return violation.detail if chosen.invariant.quote in str(violation) else str(violation)
     return ""
 
 
 def member(number: int, agent: str = "", **changes: Any) -> Member:
-    """`etcd-<number>`, a voter on an agent of its own."""
-    name, agent = f"etcd-{number}", agent or f"agent-{number}"
+    """Return the voter `etcd-<number>`, by default on an agent of its own."""
+    name = f"etcd-{number}"
+    agent = agent or f"agent-{number}"
     task = RecordedTask(
         id=f"{name}-1", purpose=Purpose.SERVER, agent_id=agent, executor_id=f"{name}-1"
     )
-    made = Member(
+    default = Member(
         name=name,
         generation=1,
         role=Role.VOTER,
@@ -64,12 +65,12 @@ def member(number: int, agent: str = "", **changes: Any) -> Member:
         hostname=agent,
         tasks=(task,),
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def record(*members: Member, **changes: Any) -> Record:
-    """Of a cluster of three that was taken over once."""
-    made = Record(
+    """Return a record with these members, a target size of three, and epoch 1."""
+    default = Record(
         cluster_name="simulated",
         framework_name="etcd-simulated",
         framework_id="fw",
@@ -79,7 +80,7 @@ def record(*members: Member, **changes: Any) -> Record:
         members=members,
         next_member=len(members) + 1,
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 THREE = record(member(1), member(2), member(3))
@@ -90,16 +91,16 @@ SERVED = evolve(THREE, served=True, cluster_id="c1")
 PAUSED = evolve(SERVED, pause=Pause(since=1.0, reason="new switches"))
 
 
-def model(held: Record = THREE, phase: str = "degraded", **changes: Any) -> Model:
-    """A controller's, with both links."""
-    made = Model(
+def model(saved_record: Record = THREE, phase: str = "degraded", **changes: Any) -> Model:
+    """Return the model of a scheduler that has loaded its record and subscribed to Mesos."""
+    default = Model(
         settings=SETTINGS,
         phase=phase,
-        record=held,
+        record=saved_record,
         store=StoreLink(loaded=True),
         mesos=MesosLink(subscribed=True, master_state=NOWHERE),
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def stepped(
@@ -111,7 +112,7 @@ def stepped(
     process: int = 1,
     **step: Any,
 ) -> f.Stepped:
-    """One step of the controller."""
+    """Return the fact that the controller has handled `event` and issued `commands`."""
     after = after or before or model()
     return f.Stepped(
         process=process,
@@ -127,7 +128,7 @@ def released(command: Command, process: int = 1) -> f.CommandSent:
 
 
 def listed(*members: Member, process: int = 1) -> f.Stepped:
-    """etcd's list is read; a learner without a task has not started."""
+    """Return the step that reads etcd's member list.  A member without a task has not started."""
     entries = tuple(
         ListedMember(
             id=f"id-{m.name[5:]}",
@@ -143,9 +144,9 @@ def listed(*members: Member, process: int = 1) -> f.Stepped:
 
 
 def learner(number: int, **changes: Any) -> Member:
-    """`etcd-<number>`, added and not launched yet."""
-    made = member(number, role=Role.LEARNER, step=MemberStep.ADDING, tasks=())
-    return evolve(made, initial_state="existing", **changes)
+    """Return the learner `etcd-<number>`, which is added but not launched yet."""
+    default = member(number, role=Role.LEARNER, step=MemberStep.ADDING, tasks=())
+    return evolve(default, initial_state="existing", **changes)
 
 
 def remove(number: int) -> c.RemoveMember:
@@ -162,39 +163,39 @@ def add(number: int) -> c.AddLearner:
 
 
 def done(command: Command) -> f.Stepped:
-    """The step that hears of the command's end."""
+    """Return the step in which the scheduler learns that `command` has succeeded."""
     return stepped(CommandDone(command=command))
 
 
 def changed(kind: str, number: int, **changes: Any) -> f.MembersChanged:
-    """etcd carries a change out."""
-    made = f.MembersChanged(
+    """Return the fact that etcd has applied a membership change."""
+    default = f.MembersChanged(
         kind=kind, member=f"id-{number}", learner=kind == "add", by_hand=False, listed=3
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
-def stored(held: Record, process: int = 1) -> f.Stored:
-    return f.Stored(process=process, record=held)
+def stored(saved_record: Record, process: int = 1) -> f.Stored:
+    return f.Stored(process=process, record=saved_record)
 
 
-def launch(held: Record = LAUNCHING, *numbers: int, offer: str = "o1") -> c.Launch:
-    """Of these members of a record, or of all."""
-    members = [m for m in held.members if not numbers or int(m.name[5:]) in numbers]
+def launch(saved_record: Record = LAUNCHING, *numbers: int, offer: str = "o1") -> c.Launch:
+    """Return the command that launches the members with these `numbers`, or all members."""
+    members = [m for m in saved_record.members if not numbers or int(m.name[5:]) in numbers]
     return c.Launch(
         offer_ids=(offer,),
-        tasks=tuple(server_task(m, _place(m), held, SETTINGS) for m in members),
+        tasks=tuple(server_task(m, _placement(m), saved_record, SETTINGS) for m in members),
     )
 
 
-def _place(of: Member) -> Placement:
+def _placement(placed_member: Member) -> Placement:
     return Placement(
         offer_ids=("o1",),
-        agent_id=of.agent_id,
-        hostname=of.hostname,
-        address=of.host,
-        peer_port=of.peer_port,
-        client_port=of.client_port,
+        agent_id=placed_member.agent_id,
+        hostname=placed_member.hostname,
+        address=placed_member.host,
+        peer_port=placed_member.peer_port,
+        client_port=placed_member.client_port,
         resources=(),
         executor_resources=(),
     )
@@ -207,7 +208,7 @@ def updated(task: str, state: TaskState, uuid: str = "") -> e.TaskUpdated:
 
 
 def subscribed() -> f.Stepped:
-    """The step that hears of a subscription."""
+    """Return the step in which the scheduler learns that it is subscribed."""
     return stepped(e.Subscribed(framework_id="fw", master="master:5050"))
 
 
@@ -220,7 +221,7 @@ def heard(task: str, state: TaskState = TaskState.RUNNING) -> f.Stepped:
 
 
 def offered(*ids: str, agent: str = "a", hostname: str = "a", zone: str = "") -> f.Stepped:
-    """Offers arrive."""
+    """Return the step that receives offers with these IDs."""
     offers = tuple(
         Offer(
             id=i,
@@ -237,7 +238,7 @@ def offered(*ids: str, agent: str = "a", hostname: str = "a", zone: str = "") ->
 
 
 def probed(name: str, at: float = 10.0, leader: str = "l") -> f.Stepped:
-    """A member says that it serves under this leader."""
+    """Return the step in which a probe finds this member serving under `leader`."""
     health = MemberHealth(
         cluster_id="c1",
         member_id=f"id-{name[5:]}",
@@ -259,7 +260,7 @@ def progressed(at: float = 10.0) -> f.Stepped:
 
 
 def namesake(*tasks: str) -> MasterState:
-    """A master that knows another framework of our name with these tasks."""
+    """Return a master state in which another framework of the same name runs these tasks."""
     listed = tuple(
         ListedTask(id=t, agent_id="z", executor_id=t, state=TaskState.RUNNING, labels={})
         for t in tasks
@@ -271,7 +272,7 @@ def namesake(*tasks: str) -> MasterState:
 
 
 def etcd_started(number: int = 1, **changes: Any) -> f.EtcdStarted:
-    made = f.EtcdStarted(
+    default = f.EtcdStarted(
         executor=f"etcd-{number}-1",
         member=f"etcd-{number}",
         token="t1",
@@ -280,7 +281,7 @@ def etcd_started(number: int = 1, **changes: Any) -> f.EtcdStarted:
         epoch_seen=1,
         directory=f"agent-{number}:/s/data/etcd-{number}",
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def order_heard(epoch: int, *, recorded: bool) -> f.ExecutorCommandReceived:
@@ -289,13 +290,14 @@ def order_heard(epoch: int, *, recorded: bool) -> f.ExecutorCommandReceived:
     )
 
 
-def settled(held: Record = SERVED, phase: str = "healthy", **changes: Any) -> f.Settled:
-    tasks = frozenset(task.id for m in held.members for task in m.tasks)
-    made = f.Settled(
+def settled(saved_record: Record = SERVED, phase: str = "healthy", **changes: Any) -> f.Settled:
+    """Return the fact that ends a run, by default with a healthy cluster."""
+    tasks = frozenset(task.id for m in saved_record.members for task in m.tasks)
+    default = f.Settled(
         now=10.0,
-        model=model(held, phase),
+        model=model(saved_record, phase),
         alive=tasks,
         keys=frozenset(),
         lost_majority=False,
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)

@@ -1,4 +1,4 @@
-"""Traces for the oracles on persistent volumes: kept and broken."""
+"""Passing and failing traces for the oracles on persistent volumes."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from tests.simulation.oracles.leaderships import obeyed
 
 
 def volume(number: int) -> Resource:
-    """Of a member of `make.THREE`, or of one that has left."""
+    """Return the volume of etcd-<number>, a current or former member of `make.THREE`."""
     claim = make.THREE.claim_of(f"etcd-{number}")
     (disk,) = as_reserved([Resource(name="disk", amount=512.0, tags={})], claim, "etcd", "")
     return as_volume(disk, claim, "")
 
 
 def launched_on(number: int) -> f.MasterCallExecuted:
-    """etcd-1 is launched on the volume of a member."""
+    """Return the fact that etcd-1 is launched on the volume of etcd-<number>."""
     launch = make.launch(make.THREE, 1)
     tasks = tuple(evolve(task, resources=(volume(number),)) for task in launch.tasks)
     return obeyed(evolve(launch, tasks=tasks))

@@ -1,4 +1,4 @@
-"""Traces for the oracles on drained agents and undone rollouts: kept and broken."""
+"""Passing and failing traces for the oracles on drained agents and undone rollouts."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from tests.simulation.oracles import make
 ENDS = f.EndedByKill(executor="etcd-1-1")
 KILL = c.Kill(task_id="etcd-1-1", agent_id="agent-1")
 
-_SAID = b64encode(json.dumps({"draining": "yes"}).encode()).decode()
+_DRAINING_DATA = b64encode(json.dumps({"draining": "yes"}).encode()).decode()
 _RUNNING = make.updated("etcd-1-1", TaskState.RUNNING)
-DRAINED = evolve(_RUNNING, status=evolve(_RUNNING.status, data=_SAID))
+DRAINED = evolve(_RUNNING, status=evolve(_RUNNING.status, data=_DRAINING_DATA))
 SCHEDULED = make.stepped(
     e.MaintenanceRead(
         machines=(MachineWindow(hostname="agent-1", window=Unavailability(start=0.0, end=9e9)),)
@@ -34,10 +34,10 @@ BEFORE, AFTER = ({"cpus": cpus, "mem": "256", "disk": "512"} for cpus in ("1", "
 BACK = Rollout(began=1.0, goal="", former=BEFORE, undone=True)
 
 
-def launched_with(given: dict[str, str], rollout: Rollout = BACK) -> Record:
-    """Three members that were."""
+def launched_with(launch_config: dict[str, str], rollout: Rollout = BACK) -> Record:
+    """Return a record of three members that were launched with `launch_config`."""
     members = tuple(
-        evolve(m, tasks=tuple(evolve(task, given=given) for task in m.tasks))
+        evolve(m, tasks=tuple(evolve(task, given=launch_config) for task in m.tasks))
         for m in make.THREE.members
     )
     return evolve(make.THREE, members=members, rollout=rollout)

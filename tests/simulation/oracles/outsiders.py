@@ -1,4 +1,4 @@
-"""Traces for the oracles on members outside: kept and broken."""
+"""Passing and failing traces for the oracles on external members."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def outside(number: int) -> Member:
 
 
 def invited(number: int) -> Member:
-    """An external learner that the scheduler has not seen running."""
+    """Return an external learner that the scheduler has not seen running."""
     learner = make.learner(number, step=Step.LAUNCHING, agent_id="")
     return evolve(learner, outside=ExternalUrls(peer_urls=(f"http://m{number}:2380",)))
 
 
 def moving(*members: Member, stage: MoveStage = MoveStage.IN) -> f.Stored:
-    """A record with these, of which one is replaced."""
+    """Return the save of a migrating cluster's record, in which etcd-3 is being removed."""
     change = MembershipChange(
         kind=ChangeKind.REMOVE, member="etcd-3", id="id-3", generation=1, planned=True
     )

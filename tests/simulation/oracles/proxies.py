@@ -1,4 +1,4 @@
-"""Traces for the oracles on the proxy: kept and broken."""
+"""Passing and failing traces for the oracles on the proxy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Traces for the oracles on changes of etcd's member list: kept and broken."""
+"""Passing and failing traces for the oracles on membership changes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.simulation.oracles import make
 ONE, TWO, THREE = make.THREE.members
 FOUR = make.learner(4)
 STARTED = make.member(4, role=FOUR.role, initial_state="existing")
-"""The learner, launched."""
+"""The learner etcd-4 after its launch."""
 HALF = evolve(make.SERVED, members=(ONE, TWO, FOUR), next_member=5)
 JOINING = evolve(HALF, members=(ONE, TWO, STARTED))
 TOGETHER = tuple(make.probed(m.name) for m in (ONE, TWO, THREE))
@@ -24,18 +24,18 @@ PROBE = c.ProbeMember(member="etcd-3", client_url="http://m:1")
 SILENT = make.stepped(CommandFailed(command=PROBE, reason="connection refused"))
 
 
-def changing(kind: ChangeKind, number: int, held: Record = make.SERVED) -> f.Stored:
-    """A record with this change in flight."""
+def changing(kind: ChangeKind, number: int, record: Record = make.SERVED) -> f.Stored:
+    """Return the save of a record in which this change is in progress."""
     identifier = "" if kind is ChangeKind.ADD else f"id-{number}"
     change = MembershipChange(kind=kind, member=f"etcd-{number}", id=identifier, generation=1)
-    return make.stored(evolve(held, change=change))
+    return make.stored(evolve(record, change=change))
 
 
-def removal(number: int, *told: f.Fact) -> tuple[f.Fact, ...]:
-    """A member of three is removed after this was told."""
-    read = make.listed(ONE, TWO, THREE)
-    asked = make.released(make.remove(number))
-    return (*told, read, changing(ChangeKind.REMOVE, number), asked)
+def removal(number: int, *earlier: f.Fact) -> tuple[f.Fact, ...]:
+    """Return a trace that removes etcd-<number> from three members, after the `earlier` facts."""
+    listing = make.listed(ONE, TWO, THREE)
+    request = make.released(make.remove(number))
+    return (*earlier, listing, changing(ChangeKind.REMOVE, number), request)
 
 
 ALL_LISTED = make.listed(ONE, TWO, THREE)
@@ -138,4 +138,4 @@ CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
         "is shut down 5.0 s after the KILL",
     ),
 }
-"""By oracle: what it accepts, what it refuses, and part of what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""

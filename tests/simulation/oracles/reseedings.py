@@ -1,4 +1,4 @@
-"""Traces for the oracles on reseeding: kept and broken."""
+"""Passing and failing traces for the oracles on reseeds."""
 
 from __future__ import annotations
 
@@ -58,13 +58,13 @@ def ordered(order: orders.Order) -> f.CommandSent:
 def reported(
     number: int, standing: ExecutorState = ExecutorState.HELD, index: int = 8
 ) -> f.Stepped:
-    """An executor says how it stands in the attempt."""
+    """Return the step in which the executor of etcd-<number> reports its state in the reseed."""
     saved = SavedSnapshot(sha256="ab", size=1, revision=5, applied_index=index, path="s")
     report = Report(
         task_id=f"etcd-{number}-1", epoch=1, generation=2, standing=standing, snapshot=saved
     )
-    said = e.ExecutorSaid(agent_id="a", executor_id="x", data=orders.encode(report))
-    return make.stepped(said)
+    event = e.ExecutorSaid(agent_id="a", executor_id="x", data=orders.encode(report))
+    return make.stepped(event)
 
 
 def seed_started(**changes: Any) -> f.EtcdStarted:
@@ -195,4 +195,4 @@ CASES = {
         "k of revision 5 is missing, but losses were reported only above revision 5",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""

@@ -1,4 +1,4 @@
-"""Traces for the oracles on restores: kept and broken."""
+"""Passing and failing traces for the oracles on restores."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ LOST = (*LINKS, make.stored(SERVED), *DEAD)
 
 
 def restoring(restore: Restore, *members: Any, **changes: Any) -> Record:
-    """The record of a lost cluster that is being restored."""
+    """Return the record of a lost cluster that is being restored."""
     lost = {"members": members, "lost_members": SERVED.members, "restore": restore, **changes}
     return evolve(SERVED, **lost)
 
@@ -80,7 +80,7 @@ def given_up(restore: Restore = FAILED, **changes: Any) -> f.Stored:
 
 
 def restored(**changes: Any) -> f.DataRestored:
-    made = f.DataRestored(
+    default = f.DataRestored(
         path="agent-4:/s/data/etcd-4",
         generation=2,
         token="t2",
@@ -89,32 +89,32 @@ def restored(**changes: Any) -> f.DataRestored:
         bump=0,
         keys=frozenset({"k"}),
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def started(**changes: Any) -> f.EtcdStarted:
-    made = {"generation": 2, "token": "t2", "cluster_id": "c2", "voters": 1, **changes}
-    return make.etcd_started(4, **made)
+    fields = {"generation": 2, "token": "t2", "cluster_id": "c2", "voters": 1, **changes}
+    return make.etcd_started(4, **fields)
 
 
-def launched(held: Record) -> f.CommandSent:
-    return make.released(make.launch(held))
+def launched(record: Record) -> f.CommandSent:
+    return make.released(make.launch(record))
 
 
 def ended(
     options: Options = make.OPTIONS,
-    held: Record = SERVED,
+    record: Record = SERVED,
     phase: str = "lost",
     *,
     restorable: bool = False,
     restore: Restore | None = None,
 ) -> f.Settled:
-    """The end of a world in which all members died, and somebody orders restores."""
-    held = evolve(held, restore=restore or held.restore)
-    dead = {task.id: status(task.id) for m in held.members for task in m.tasks}
-    model = make.model(held, phase, tasks=dead, settings=options.settings())
+    """Return the end of a run in which all members died, and the operator requests restores."""
+    record = evolve(record, restore=restore or record.restore)
+    dead = {task.id: status(task.id) for m in record.members for task in m.tasks}
+    model = make.model(record, phase, tasks=dead, settings=options.settings())
     return make.settled(
-        held,
+        record,
         model=model,
         alive=frozenset(),
         lost_majority=True,
@@ -235,7 +235,7 @@ CASES = {
         "1 keys of the backup are missing, such as k",
     ),
 }
-"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
+"""By oracle: a passing trace, a failing trace, and a part of the violation's message."""
 
 UNASKED = evolve(CHOOSING, by_operator=False)
 NEXT_YEAR = evolve(UNASKED, began=1e9)
@@ -367,7 +367,7 @@ REFUSED = (
     ),
     ("it_ends_well", (ended(AUTOMATIC),), "still lost, although an automatic restore is due"),
 )
-"""More that is refused: oracle, trace, what it says."""
+"""More failing traces, as (oracle, trace, part of the message)."""
 SURVIVOR = f.BackupCompleted(
     manifest=backed_up.manifest(13, survivor=True, revision=0), sound=True, revision=0
 )
@@ -386,4 +386,4 @@ ACCEPTED = (
     ("it_ends_well", (ended(AUTOMATIC, restore=FAILED),)),
     ("it_ends_well", (ended(FROM, make.record(restore=FAILED), "bootstrapping"),)),
 )
-"""Traces for the oracles on restores: kept."""
+"""More passing traces, as (oracle, trace)."""

@@ -1,4 +1,4 @@
-"""What a good end is, and what is none: `oracles/writes.py`."""
+"""Tests of the final states that the oracle `it_ends_well` accepts and rejects."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.simulation.oracles import make
 DEAD = TaskStatus(task_id="etcd-1-1", state=TaskState.FAILED, agent_id="agent-1")
 
 
-def test_health_is_no_good_end_while_etcd_lists_somebody_else() -> None:
+def test_a_healthy_cluster_must_not_end_with_an_extra_member_in_etcds_list() -> None:
     assert make.verdict("it_ends_well", make.settled(voters=3, listed=3)) == ""
     said = make.verdict("it_ends_well", make.settled(voters=3, listed=4))
     assert "etcd lists 3 voters, 4 members" in said
@@ -23,7 +23,7 @@ def test_a_cluster_that_kept_its_quorum_must_end_healthy() -> None:
     assert "a majority of the 3 voters is left" in said
 
 
-def test_a_lost_cluster_that_names_its_members_ends_well() -> None:
+def test_a_cluster_may_end_as_lost_if_all_its_members_are_reported_dead() -> None:
     dead = {t: evolve(DEAD, task_id=t) for m in make.SERVED.members for t in [m.tasks[0].id]}
     lost = make.model(make.SERVED, "lost", tasks=dead)
     assert (
@@ -34,7 +34,7 @@ def test_a_lost_cluster_that_names_its_members_ends_well() -> None:
     )
 
 
-def test_a_cluster_with_a_dead_member_must_say_so() -> None:
+def test_the_final_status_must_report_a_dead_member_as_lost() -> None:
     degraded = make.settled(
         phase="degraded",
         alive=frozenset({"etcd-2-1", "etcd-3-1"}),
@@ -45,7 +45,7 @@ def test_a_cluster_with_a_dead_member_must_say_so() -> None:
 
 
 def test_a_survivor_with_data_must_end_in_a_reseed() -> None:
-    """Unless the operator is waited for, and does not answer."""
+    """The exception is a reseed that waits for an operator who does not respond."""
     waiting = make.settled(
         phase="degraded", alive=frozenset({"etcd-3-1"}), lost_majority=True, operator=True
     )
@@ -54,8 +54,7 @@ def test_a_survivor_with_data_must_end_in_a_reseed() -> None:
     )
 
 
-def test_members_outside_are_replaced_in_the_end() -> None:
-    """But the last one stays until people say otherwise."""
+def test_an_external_member_may_remain_unless_the_adoption_is_finishing() -> None:
 
     def end(stage: MoveStage) -> str:
         first, *others = make.SERVED.members

@@ -1,4 +1,4 @@
-"""What the ground-truth oracles excuse, and what they do not."""
+"""Tests of which lost writes the ground-truth oracles excuse."""
 
 from __future__ import annotations
 
@@ -69,12 +69,12 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("why", EXCUSED)
-def test_a_loss_is_excused(why: str) -> None:
+def test_an_unavoidable_or_accepted_loss_is_excused(why: str) -> None:
     assert make.verdict(KEPT, *SERVES, *EXCUSED[why]) == ""
 
 
 @pytest.mark.parametrize("says", REFUSED)
-def test_a_loss_is_refused(says: str) -> None:
+def test_an_avoidable_loss_is_a_violation(says: str) -> None:
     assert says in make.verdict(KEPT, *SERVES, *REFUSED[says])
 
 
@@ -85,7 +85,7 @@ def test_accepting_one_loss_excuses_no_other(accepted, loss) -> None:
 
 
 @pytest.mark.parametrize(("copy", "refused"), [(BRIEFLY_AWAY, False), (COPY, True)])
-def test_an_automatic_restore_accepts_only_what_no_reachable_copy_has(
+def test_an_automatic_restore_may_lose_only_writes_that_no_reachable_copy_has(
     copy: f.Copy, refused: bool
 ) -> None:
     settings = evolve(make.OPTIONS, restore_automatic=True).settings()
@@ -103,13 +103,13 @@ def test_a_rollback_may_lose_only_what_its_undo_has_or_cannot_have(excuse) -> No
     assert bool(make.verdict("lost_writes_stay_recoverable", *facts, DESTROYED)) is not bool(excuse)
 
 
-def test_no_revision_is_issued_twice() -> None:
+def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
     said = make.verdict("revisions_never_go_back", *SERVES, began("c2"), wrote("l", "c2", 2))
     assert said == "revision 2 was issued twice: for k and for l"
 
 
 @pytest.mark.parametrize(("certified_by", "refused"), [(2, False), (1, True)])
-def test_a_member_with_tls_starts_for_the_epoch_of_its_certificate(
+def test_a_member_with_tls_may_start_only_if_the_highest_epoch_certified_it(
     certified_by: int, refused: bool
 ) -> None:
     certificate = evolve(make.order_heard(certified_by, recorded=False), certifies=True)

@@ -67,12 +67,12 @@ KEPT_TASK = make.settled(LEFT_BEHIND, alive=frozenset({"etcd-4-1"}))
 
 @frozen
 class Case:
-    """Two traces for one oracle."""
+    """A trace that keeps an oracle's invariant, and a trace that breaks it."""
 
     keeps: tuple[f.Fact, ...]
     breaks: tuple[f.Fact, ...]
     says: str
-    """Part of what it says of the second one."""
+    """A part of the violation's message for `breaks`."""
     settings: Settings = make.SETTINGS
 
 
@@ -380,7 +380,7 @@ CASES = {
         says="still degraded, although no member is lost",
     ),
 }
-_ROOMS = (
+_TRACE_MODULES = (
     reconfigurations,
     leaderships,
     copies,
@@ -396,10 +396,10 @@ _ROOMS = (
     proxies,
     gray_failures,
 )
-_MORE = {name: case for room in _ROOMS for name, case in room.CASES.items()}
+_IMPORTED_CASES = {name: case for module in _TRACE_MODULES for name, case in module.CASES.items()}
 CASES |= {
     name: Case(keeps=keeps, breaks=breaks, says=says)
-    for name, (keeps, breaks, says) in _MORE.items()
+    for name, (keeps, breaks, says) in _IMPORTED_CASES.items()
 }
 CAN_WRITE = f.HeadlineRead(
     headline=Availability(state=State.AT_RISK, commits=True),
@@ -415,6 +415,7 @@ CASES["the_headline_is_true"] = Case(
 
 
 def _bootstrap_beside(owner: str) -> tuple[f.Fact, ...]:
+    """Return a trace that bootstraps although the target has a backup of the framework `owner`."""
     found = catalogue(ages=(60.0,))
     found = evolve(found, backups=(evolve(found.backups[0], framework=owner),))
     return (
@@ -437,12 +438,12 @@ CASES["backups_are_not_endless"] = Case(
 
 
 @pytest.mark.parametrize("name", [one.name for one in registered()])
-def test_an_oracle_accepts_what_keeps_its_invariant(name: str) -> None:
+def test_each_oracle_accepts_a_trace_that_keeps_its_invariant(name: str) -> None:
     assert make.verdict(name, *CASES[name].keeps, settings=CASES[name].settings) == ""
 
 
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if case.breaks])
-def test_an_oracle_refuses_what_breaks_its_invariant(name: str) -> None:
+def test_each_oracle_rejects_a_trace_that_breaks_its_invariant(name: str) -> None:
     assert CASES[name].says in make.verdict(
         name, *CASES[name].breaks, settings=CASES[name].settings
     )
@@ -453,8 +454,7 @@ def test_a_proxy_must_not_serve_a_former_cluster_or_a_failed_seed(message: str) 
     assert message in make.verdict(proxies.OWN_CLUSTER, *proxies.REFUSED[message])
 
 
-def test_a_zone_of_another_agent_is_refused() -> None:
-    """What is recorded of a member's agent is what that agent offered."""
+def test_recording_a_zone_that_the_agent_did_not_offer_is_a_violation() -> None:
     said = make.verdict(
         "members_are_where_they_may_be",
         make.offered("o1", agent="agent-1", zone="z1"),
@@ -464,12 +464,14 @@ def test_a_zone_of_another_agent_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("name", "trace", "says"), backed_up.REFUSED + restorings.REFUSED)
-def test_of_backups_is_refused(name: str, trace: tuple[f.Fact, ...], says: str) -> None:
+def test_invalid_backup_and_restore_traces_are_rejected(
+    name: str, trace: tuple[f.Fact, ...], says: str
+) -> None:
     assert says in make.verdict(name, *trace)
 
 
 @pytest.mark.parametrize(("name", "trace"), backed_up.ACCEPTED + restorings.ACCEPTED)
-def test_of_backups_is_accepted(name: str, trace: tuple[f.Fact, ...]) -> None:
+def test_valid_backup_and_restore_traces_are_accepted(name: str, trace: tuple[f.Fact, ...]) -> None:
     assert make.verdict(name, *trace) == ""
 
 
@@ -479,14 +481,13 @@ def test_a_wait_without_a_reason_is_refused(monkeypatch: pytest.MonkeyPatch) -> 
     assert make.verdict("it_says_why", make.stepped()) == "why() says ''"
 
 
-def test_without_an_election_everybody_leads() -> None:
-    """There is nobody who could say otherwise."""
+def test_any_scheduler_may_act_when_there_is_no_election() -> None:
     alone = evolve(make.SETTINGS, elected=False)
     assert make.verdict("only_the_leader_acts", make.stepped(None, KILL), settings=alone) == ""
 
 
-def test_who_refuses_to_say_whether_there_is_a_leader_may_have_one() -> None:
-    """To reseed then is as wrong as while somebody names one."""
+def test_reseeding_while_a_member_denies_the_probes_is_a_violation() -> None:
+    """That member may have a leader."""
     probe = c.ProbeMember(member="etcd-3", client_url="")
     refusal = e.CommandFailed(command=probe, reason="etcdserver: user name is empty")
     said = make.verdict(
@@ -500,10 +501,8 @@ def test_who_refuses_to_say_whether_there_is_a_leader_may_have_one() -> None:
 
 
 @pytest.mark.parametrize(("now", "says"), [(49.0, "was committed 39.0 s ago"), (51.0, "")])
-def test_a_commit_forbids_a_reseed_no_longer_than_quorum_has_to_be_gone(
-    now: float, says: str
-) -> None:
-    """Also where members are probed more seldom than that."""
+def test_a_commit_forbids_a_reseed_only_for_the_reseed_timeout(now: float, says: str) -> None:
+    """This holds even if the probe interval is longer than that timeout."""
     settings = evolve(make.SETTINGS, probe_interval=60.0, reseed_timeout=40.0)
     said = make.verdict(
         "reseeds_only_when_quorum_is_gone",
@@ -542,8 +541,8 @@ def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
 NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
-def test_a_late_report_on_a_reseed_says_nothing_of_the_cluster_that_it_led_to() -> None:
-    """Two of three are held, so nobody commits; unless that reseed is over."""
+def test_a_late_hold_report_does_not_count_against_the_reseeded_cluster() -> None:
+    """Two of three members report a hold, which rules out commits unless that reseed is over."""
     for generation, says in ((1, NOT_COMMITTING), (2, "")):
         model = make.model(evolve(make.SERVED, generation=generation), phase="healthy")
         held = [evolve(reseedings.reported(number), before=model) for number in (1, 2)]

@@ -19,7 +19,7 @@ def written_to(size: int, cores: Cores | None = None, **options: Any) -> World:
 
 
 def readdress(world: World, count: int, *, new_ids: bool = False) -> None:
-    """Reboot the last `count` machines of `hosts` with new addresses."""
+    """Reboot the last `count` machines that run executors, and give them new addresses."""
     unchanged = len(hosts_with_executors(world)) - count
     world.inject(AddressesChanged(pick=2 * unchanged + new_ids, seconds=5.0))
 

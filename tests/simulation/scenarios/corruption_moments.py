@@ -1,6 +1,6 @@
-"""Worlds in which one member's data differs.
+"""Scenarios in which one member's data differs from the others'.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from tests.simulation.scenarios.log_moments import followed
 from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
 
 DAMAGED = "etcd-1"
-"""It is asked for its hash first when all members have the same revision."""
+"""The member to damage.  It is asked for its hash first when all have the same revision."""
 
 
 def compared(cores: Cores | None, **options: Any) -> World:
-    """Three healthy members with some keys."""
+    """Return a healthy cluster with some keys, whose members' data is compared regularly."""
     options = {"cluster_size": 3, "agents": 4, "compare_interval": 20.0, **options}
     world = healthy(cores, probe_interval=5.0, write_pause=5.0, **options)
     reach(world, lambda: world.workload.acknowledged >= 3)
@@ -34,6 +34,7 @@ def etcd_of(world: World, name: str) -> EtcdProcess:
 
 
 def damage(process: EtcdProcess) -> None:
+    """Corrupt the value of the first key in this member's data."""
     process.flip(next(iter(process.raft.state.keys)))
 
 
@@ -50,7 +51,7 @@ def a_value_changes(cores: Cores | None = None, **options: Any) -> World:
 
 def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
     world = compared(cores)
-    world.workload.avoided = {one.options.client_url for one in world.etcd.processes}
+    world.workload.avoided = {process.options.client_url for process in world.etcd.processes}
     world.run(10.0)
     etcd_of(world, DAMAGED).lose_last_write()
     world.run(60.0)
@@ -58,12 +59,13 @@ def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
 
 
 def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float = 0.0) -> World:
-    """The damaged member may be frozen when the alarm is raised."""
+    """Raise CORRUPT for an intact member, and freeze the damaged one for `frozen_for` seconds."""
     world = compared(cores)
-    damaged, sound = etcd_of(world, DAMAGED), etcd_of(world, "etcd-2")
+    damaged = etcd_of(world, DAMAGED)
+    intact = etcd_of(world, "etcd-2")
     damage(damaged)
-    sound.server.raise_alarm(CORRUPT)
-    reach(world, lambda: sound.raft.state.has_alarm(CORRUPT))
+    intact.server.raise_alarm(CORRUPT)
+    reach(world, lambda: intact.raft.state.has_alarm(CORRUPT))
     damaged.pause()
     world.undo_after(frozen_for, damaged.resume)
     world.run(frozen_for + 60.0)
@@ -71,7 +73,7 @@ def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float
 
 
 def a_value_changes_before_a_backup(cores: Cores | None = None) -> World:
-    """It changes on the member that gives the backups, long before the next regular comparison."""
+    """Damage the member that provides the backups, long before the next regular comparison."""
     world = compared(cores, compare_interval=300.0, backup_interval=1800.0)
     world.run(60.0)
     assert world.storage is not None
@@ -82,7 +84,7 @@ def a_value_changes_before_a_backup(cores: Cores | None = None) -> World:
 
 
 def only_the_corrupt_member_survives(cores: Cores | None = None, **options: Any) -> World:
-    """The others lose their data before it is removed."""
+    """The other members lose their data before the corrupt member is removed."""
     world = compared(cores, reseed_timeout=10.0, **options)
     damage(etcd_of(world, DAMAGED))
     until_marked(world)
@@ -96,23 +98,30 @@ def only_the_corrupt_member_survives(cores: Cores | None = None, **options: Any)
 def a_follower_dies_beside_a_damaged_leader(cores: Cores | None = None, **options: Any) -> World:
     """No majority can agree, and a new member would get the leader's snapshot."""
     world = compared(cores, snapshot_count=3, **options)
-    leader = next(one for one in world.etcd.processes if one.raft.leadership is not None)
+    leader = next(
+        process for process in world.etcd.processes if process.raft.leadership is not None
+    )
     damage(leader)
-    next(one for one in by_name(world).values() if one.etcd is not leader).kill()
+    next(executor for executor in by_name(world).values() if executor.etcd is not leader).kill()
     world.run(100.0)
     return world
 
 
 def the_leader_loses_a_write(world: World) -> None:
     """The client uses the other members, as the leader would answer with wrong revisions."""
-    leader = next(one for one in world.etcd.processes if one.raft.leadership is not None)
+    leader = next(
+        process for process in world.etcd.processes if process.raft.leadership is not None
+    )
     world.workload.avoided.add(leader.options.client_url)
     world.run(1.0)
     leader.lose_last_write()
 
 
 def a_wrong_history_is_stored(cores: Cores | None = None) -> World:
-    """The leader has lost a write, so the change log lacks the next one.  It is not found yet."""
+    """The leader has lost a write, so the change log lacks the next one.
+
+    No comparison has detected that yet.
+    """
     world = followed(cores, compare_interval=60.0)
     world.run(40.0)
     the_leader_loses_a_write(world)
@@ -126,6 +135,7 @@ def fetch_every_revision(world: World) -> None:
 
 
 def a_corrupt_leader_is_followed(cores: Cores | None = None) -> World:
+    """The change log is read from a corrupt leader, and the operator fetches every revision."""
     world = a_wrong_history_is_stored(cores)
     world.run(90.0)
     fetch_every_revision(world)

@@ -1,6 +1,6 @@
 """Accidents that plain etcd would survive, and in which a careless scheduler loses data.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, 
 RESTORES = {"backup_interval": 1800.0, "restore_automatic": True}
 
 
-def _written_to(cores: Cores | None, agents: int, **options: Any) -> World:
+def _cluster_with_writes(cores: Cores | None, agents: int, **options: Any) -> World:
     world = healthy(cores, agents, cluster_size=3, reseed_timeout=40.0, ping_timeout=5.0, **options)
     world.run(20.0)
     return world
 
 
 def an_old_record_returns(cores: Cores | None = None) -> World:
-    """All members were replaced since ZooKeeper's backup."""
-    world = _written_to(cores, agents=4)
+    """ZooKeeper is restored from a backup, and all members have been replaced since that backup."""
+    world = _cluster_with_writes(cores, agents=4)
     old = len(world.records.history) - 1
     for name in sorted(by_name(world)):
         world.operator.replace(0)
@@ -51,7 +51,7 @@ def an_old_record_returns(cores: Cores | None = None) -> World:
 
 def the_master_is_away_while_a_seed_serves(cores: Cores | None = None) -> World:
     """Clients write to the seed at the survivor's address."""
-    world = _written_to(cores, agents=4, static_clients=True)
+    world = _cluster_with_writes(cores, agents=4, static_clients=True)
     outage = MasterAway(pick=0, seconds=OUTAGE_SECONDS)
     on_executor_command(
         world,
@@ -65,7 +65,7 @@ def the_master_is_away_while_a_seed_serves(cores: Cores | None = None) -> World:
 
 def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
     """All data stays on the disks, and the backup is older."""
-    world = _written_to(cores, agents=3, keeps_sandboxes=True, **RESTORES)
+    world = _cluster_with_writes(cores, agents=3, keeps_sandboxes=True, **RESTORES)
     world.inject(RecordLost(pick=0, seconds=0.0))
     reach(world, lambda: phase(world) == "healthy")
     world.run(20.0)
@@ -77,7 +77,7 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
 
 def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
     """Only the backups are left, and the scheduler starts with its usual flags."""
-    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+    world = _cluster_with_writes(cores, agents=3, backup_interval=1800.0, **options)
     lose_data(world, 3)
     reach(world, lambda: phase(world) == "lost")
     world.run(20.0)
@@ -91,7 +91,7 @@ def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
 
 def a_successor_finds_all_members_dead(cores: Cores | None = None) -> World:
     """The record is intact, and the operator restores a backup later."""
-    world = _written_to(cores, agents=3, backup_interval=1800.0)
+    world = _cluster_with_writes(cores, agents=3, backup_interval=1800.0)
     lose_data(world, 3)
     world.run(60.0)
     world.restart_schedulers()
@@ -128,7 +128,9 @@ def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
 
 def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options: Any) -> World:
     """The others are unreachable for longer than the reseed waits."""
-    world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options)
+    world = _cluster_with_writes(
+        cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options
+    )
     world.operator.intervene_when_asked()
     world.inject(SurvivorOlderThanBackup(pick=0, seconds=0.0))
     world.run(200.0)
@@ -137,7 +139,9 @@ def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options:
 
 def empty_volumes_fill_the_agents(cores: Cores | None = None) -> World:
     """Each agent has room for one volume, and all members lose their data."""
-    world = _written_to(cores, 3, volume_size=4096.0, one_volume_per_agent=True, **RESTORES)
+    world = _cluster_with_writes(
+        cores, 3, volume_size=4096.0, one_volume_per_agent=True, **RESTORES
+    )
     lose_data(world, 3)
     world.run(60.0)
     return world
@@ -159,15 +163,15 @@ def the_operator_reseeds_beside_a_newer_backup(cores: Cores | None = None) -> Wo
     return world
 
 
-def _right_after_a_write(world: World) -> None:
+def _run_until_next_write(world: World) -> None:
     written = world.workload.acknowledged
     reach(world, lambda: world.workload.acknowledged > written)
 
 
 def all_members_hang(cores: Cores | None = None) -> World:
     """Their executors still answer."""
-    world = _written_to(cores, agents=3)
-    _right_after_a_write(world)
+    world = _cluster_with_writes(cores, agents=3)
+    _run_until_next_write(world)
     for process in world.etcd.processes:
         process.pause()
     world.run(200.0)
@@ -176,8 +180,8 @@ def all_members_hang(cores: Cores | None = None) -> World:
 
 def the_last_write_is_above_the_commit_index(cores: Cores | None = None) -> World:
     """The survivor is killed before it has stored that the write is committed."""
-    world = _written_to(cores, agents=4)
-    _right_after_a_write(world)
+    world = _cluster_with_writes(cores, agents=4)
+    _run_until_next_write(world)
     world.run(0.05)
     world.executors.running[2].etcd.kill()
     lose_data(world, 2)
@@ -186,23 +190,25 @@ def the_last_write_is_above_the_commit_index(cores: Cores | None = None) -> Worl
 
 
 def _depose_the_leader(world: World) -> list[ExecutorHost]:
-    """Its log ends in many proposals.  The others, which are returned, give those revisions to a
-    few other writes."""
+    """Cut the leader off with uncommitted proposals, and return the other members' executors.
+
+    The other members use the revisions of those proposals for a few other writes.
+    """
     leader = next(process for process in world.etcd.processes if process.raft.leadership)
-    others = [one for one in world.executors.running if one.etcd is not leader]
+    others = [executor for executor in world.executors.running if executor.etcd is not leader]
     for other in others:
         world.network.cut(leader.host.name, other.container.host.name)
     client = EtcdClient(world.network, leader.host.name, 5.0)
     for number in range(50):
         client.put(leader.options.client_url, f"proposal-{number}", lambda _: None)
     world.run(10.0)
-    _right_after_a_write(world)
+    _run_until_next_write(world)
     return others
 
 
 def a_deposed_leader_is_reseeded_and_the_others_return(cores: Cores | None = None) -> World:
-    """They have lower revisions than the seed, and yet writes that it lacks."""
-    world = _written_to(cores, agents=3, keeps_sandboxes=True, volume_size=4096.0)
+    """The returning members have lower revisions than the seed, but also writes that it lacks."""
+    world = _cluster_with_writes(cores, agents=3, keeps_sandboxes=True, volume_size=4096.0)
     hosts = [other.container.host.name for other in _depose_the_leader(world)]
     for host in hosts:
         world.mesos.power_off(host)
@@ -215,8 +221,8 @@ def a_deposed_leader_is_reseeded_and_the_others_return(cores: Cores | None = Non
 
 
 def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> World:
-    """Only a backup has the writes that replaced its proposals."""
-    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+    """Only a backup has the writes that replaced the survivor's uncommitted proposals."""
+    world = _cluster_with_writes(cores, agents=3, backup_interval=1800.0, **options)
     others = _depose_the_leader(world)
     if not world.options.change_log_interval:
         before = world.operator.restorable()
@@ -232,12 +238,12 @@ def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> Wor
 
 
 def the_change_log_contradicts_the_tail(cores: Cores | None = None) -> World:
-    """The same, but the change log has the other writes."""
+    """Only the change log has the writes that replaced the survivor's uncommitted proposals."""
     return a_deposed_leader_survives(cores, change_log_interval=10.0)
 
 
 def nobody_looks_at_the_lost_writes(cores: Cores | None = None) -> World:
-    """There is no backup target, and two days pass."""
+    """Writes that a reseed left behind are ignored for two days, and there is no backup target."""
     world = the_power_returns(cores, volume_size=4096.0)
     world.restart_schedulers(wall_clock=world.settings.wall_clock + 2 * 86400.0)
     world.run(100.0)
@@ -246,7 +252,9 @@ def nobody_looks_at_the_lost_writes(cores: Cores | None = None) -> World:
 
 def the_survivors_task_dies_twice(cores: Cores | None = None) -> World:
     """By then the outage has lasted for longer than -reseed-timeout, and the backup is older."""
-    world = _written_to(cores, agents=4, keeps_sandboxes=True, auto_reseed=False, **RESTORES)
+    world = _cluster_with_writes(
+        cores, agents=4, keeps_sandboxes=True, auto_reseed=False, **RESTORES
+    )
     lose_data(world, 2)
     for _ in range(2):
         world.run(100.0)

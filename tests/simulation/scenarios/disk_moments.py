@@ -1,6 +1,6 @@
-"""Worlds in which every etcd is down for a while, although no disk is lost.
+"""Scenarios in which every etcd is down for a while, although no disk is lost.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
 from __future__ import annotations

@@ -11,10 +11,14 @@ from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, 
 AHEAD = ("etcd-1", "etcd-2")
 
 
-def _left_behind(cores: Cores | None, *, partition: bool, **options: Any) -> World:
+def _reseed_without_newer_members(cores: Cores | None, *, partition: bool, **options: Any) -> World:
+    """Reseed from a lagging member while the two in AHEAD are away, and then bring them back.
+
+    They are cut off if `partition` is true, and powered off otherwise.
+    """
     timeouts = {"reseed_timeout": 40.0, "ping_timeout": 5.0}
     world = healthy(cores, 3, cluster_size=3, keeps_sandboxes=True, **timeouts, **options)
-    hosts = {name: one.container.host.name for name, one in by_name(world).items()}
+    hosts = {name: executor.container.host.name for name, executor in by_name(world).items()}
     ahead = [hosts.pop(name) for name in AHEAD]
     (behind,) = hosts.values()
     world.run(20.0)
@@ -22,7 +26,7 @@ def _left_behind(cores: Cores | None, *, partition: bool, **options: Any) -> Wor
     world.run(2.0)
     world.mesos.power_off(behind)
     world.run(20.0)
-    others = [party for party in world.network.endpoints if party not in ahead]
+    others = [endpoint for endpoint in world.network.endpoints if endpoint not in ahead]
     cuts = [(host, other) for host in ahead for other in others] if partition else []
     for pair in cuts:
         world.network.cut(*pair)
@@ -39,10 +43,10 @@ def _left_behind(cores: Cores | None, *, partition: bool, **options: Any) -> Wor
 
 
 def a_partition_heals(cores: Cores | None = None, **options: Any) -> World:
-    """Their tasks still run, and their etcds serve as a second cluster."""
-    return _left_behind(cores, partition=True, **options)
+    """The returning members' tasks still run, and their etcds serve as a second cluster."""
+    return _reseed_without_newer_members(cores, partition=True, **options)
 
 
 def the_power_returns(cores: Cores | None = None, **options: Any) -> World:
-    """Their tasks have ended."""
-    return _left_behind(cores, partition=False, **options)
+    """The returning members were powered off, so their tasks have exited."""
+    return _reseed_without_newer_members(cores, partition=False, **options)

@@ -1,6 +1,6 @@
-"""Moments in the life of the change log that chance seldom brings about.
+"""Change log scenarios that random schedules seldom produce.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ INTERVAL = LOGGED.change_log_interval
 
 
 def followed(cores: Cores | None = None, **options: Any) -> World:
-    """A cluster that has a backup, and some segments after it."""
-    logged = {"backup_interval": 1800.0, "change_log_interval": INTERVAL, "write_pause": 1.0}
-    logged |= {"restore_automatic": True, "reseed_timeout": 40.0, "ping_timeout": 5.0}
-    world = healthy(cores, **{"agents": 4, "cluster_size": 3} | logged | options)
+    """Return a cluster that has a backup, and some change log segments after it."""
+    defaults = {"backup_interval": 1800.0, "change_log_interval": INTERVAL, "write_pause": 1.0}
+    defaults |= {"restore_automatic": True, "reseed_timeout": 40.0, "ping_timeout": 5.0}
+    world = healthy(cores, **{"agents": 4, "cluster_size": 3} | defaults | options)
     world.run(30.0)
     return world
 
 
 def the_leader_moves(cores: Cores | None = None) -> World:
-    """The watch goes on at another member."""
+    """The change log's watch continues on another member."""
     world = followed(cores)
     world.operator.move_leader()
     world.run(20.0)
@@ -36,7 +36,7 @@ def the_leader_moves(cores: Cores | None = None) -> World:
 
 
 def every_second_is_fetched(cores: Cores | None = None) -> World:
-    """The operator looks for the moment before a mistake."""
+    """The operator fetches the data as of every second, as if looking for the time of a mistake."""
     world = followed(cores)
     for second in range(int(world.clock.now)):
         world.operator.fetch(Moment(time=UNIX_START + second))
@@ -52,7 +52,7 @@ def all_data_is_lost(cores: Cores | None = None) -> World:
 
 
 def the_survivor_lags(cores: Cores | None = None) -> World:
-    """Its last writes are nowhere but in the change log."""
+    """The cluster's last writes survive only in the change log."""
     world = followed(cores)
     lose_all_but_one_that_lags(world)
     world.run(100.0)
@@ -60,7 +60,7 @@ def the_survivor_lags(cores: Cores | None = None) -> World:
 
 
 def backups_follow_each_other(cores: Cores | None = None) -> World:
-    """Segments are stored while each is taken."""
+    """Segments are stored while each of three backups is taken."""
     world = followed(cores)
     for _ in range(3):
         world.operator.back_up()
@@ -77,14 +77,15 @@ def the_history_is_compacted_meanwhile(cores: Cores | None = None) -> World:
 
 
 def nothing_goes_wrong(cores: Cores | None = None) -> World:
-    """For minutes, and nobody writes."""
+    """The cluster is idle for several minutes."""
     world = followed(cores, write_pause=1e6, probe_interval=5.0)
     world.run(200.0)
     return world
 
 
 def the_target_is_away_at_a_reopening(cores: Cores | None = None) -> World:
-    """Only the scheduler cannot reach it, so the other site still sees the closed mark."""
+    """Only the scheduler cannot reach the backup target, so the other site still sees the closed
+    mark."""
     world = followed(cores)
     world.inject(OperatorCloses(pick=0, seconds=30.0))
     reach(world, lambda: phase(world) == "closed")

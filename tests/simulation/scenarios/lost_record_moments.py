@@ -28,7 +28,10 @@ def member_hosts(world: World) -> list[str]:
 
 
 def lose_power_and_record(world: World, off: Iterable[str], back: Iterable[str]) -> None:
-    """The master keeps running."""
+    """Power the hosts in `off` down, delete the record, and power those in `back` up.
+
+    The master keeps running.
+    """
     for host in off:
         world.mesos.power_off(host)
     world.inject(RecordLost(pick=0, seconds=0.0))
@@ -64,7 +67,7 @@ def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
 
 
 def an_old_majority_returns_first(cores: Cores | None = None, agents: int = 3) -> World:
-    """A reseed has replaced the cluster of these volumes."""
+    """The volumes that return first belong to a cluster that a reseed has replaced."""
     world = on_volumes(cores, agents)
     former = reseed_without_two(world)
     current = member_hosts(world)

@@ -1,6 +1,6 @@
-"""Worlds in which Mesos, or a machine, says something else than what is meant, or nothing at all.
+"""Scenarios in which Mesos or a machine reports something misleading, or nothing at all.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ A_READING = 65.0
 
 
 def a_schedule_is_posted_again(cores: Cores | None = None) -> World:
-    """While the member that has to leave waits for a place for another one."""
+    """The maintenance schedule is posted again while a member waits for room for its
+    replacement."""
     world = healthy(cores, agents=5)
     world.inject(MachineScheduled(pick=0, seconds=A_READING))
     world.run(A_READING)
@@ -26,7 +27,7 @@ def a_schedule_is_posted_again(cores: Cores | None = None) -> World:
 
 
 def nobody_asks_to_leave_a_machine(cores: Cores | None = None) -> World:
-    """It is on the schedule, and Mesos makes no inverse offer."""
+    """A member's machine is scheduled for maintenance, but Mesos sends no inverse offer."""
     world = healthy(cores, agents=6)
     world.inject(MachineScheduledSilently(pick=0, seconds=A_READING))
     world.run(2 * A_READING)
@@ -34,7 +35,7 @@ def nobody_asks_to_leave_a_machine(cores: Cores | None = None) -> World:
 
 
 def a_namesake_is_hidden(cores: Cores | None = None) -> World:
-    """By the master's ACLs, when a cluster is to begin."""
+    """At the bootstrap, the master's ACLs hide another framework of the same name."""
     options = Options(seed=1, agents=6, elected=False, neighbour=True, frameworks_hidden=True)
     world = World(options, cores)
     world.start()
@@ -43,7 +44,7 @@ def a_namesake_is_hidden(cores: Cores | None = None) -> World:
 
 
 def a_machine_vanishes(cores: Cores | None = None) -> World:
-    """With a member, and nobody says so."""
+    """A member's machine loses power, and Mesos does not report that yet."""
     world = healthy(cores, agents=6)
     world.mesos.power_off(by_name(world)["etcd-1"].container.host.name)
     world.run(30.0)
@@ -51,7 +52,7 @@ def a_machine_vanishes(cores: Cores | None = None) -> World:
 
 
 def users_meet_certificates(cores: Cores | None = None) -> World:
-    """etcd's users are switched on where members have certificates, and stay on."""
+    """etcd's authentication is enabled in a cluster that uses TLS, and stays enabled."""
     world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
     world.operator.set_auth_enabled(True)
     world.run(10.0)
@@ -59,7 +60,7 @@ def users_meet_certificates(cores: Cores | None = None) -> World:
 
 
 def a_member_with_a_certificate_is_lost(cores: Cores | None = None) -> World:
-    """While etcd's users are on: whoever takes its place needs a certificate, too."""
+    """A member dies while authentication is enabled, and its replacement needs a certificate."""
     world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
     world.operator.set_auth_enabled(True)
     world.run(10.0)

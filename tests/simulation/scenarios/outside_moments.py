@@ -1,4 +1,4 @@
-"""Worlds in which members run outside; each takes the cores that are to get through it."""
+"""Scenarios with external members.  Each takes the step functions under test (`cores`)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from tests.simulation.scenarios.worst_moments import (
 def a_cluster_is_taken_in(
     cores: Cores | None = None, cluster_size: int = 3, **options: Any
 ) -> World:
-    """All but the last member outside are replaced, and nobody says more."""
+    """Adopt a cluster until one external member is left.
+
+    The operator does not confirm its removal.
+    """
     world = healthy(
         cores, agents=cluster_size + 1, cluster_size=cluster_size, outsiders=cluster_size, **options
     )
@@ -30,8 +33,11 @@ def a_cluster_is_taken_in(
 
 
 def the_last_one_outside_is_away(cores: Cores | None = None) -> World:
-    """One of two members here ends for good while the one outside has no power: nobody can tell
-    whether that serves, or with whom, until it is back."""
+    """One of two managed members dies while the external member has no power.
+
+    Until the external member is back, the scheduler cannot know whether it serves, or with which
+    peers.
+    """
     world = a_cluster_is_taken_in(cores)
     [last] = external_members(durable(world))
     host = world.hosts[last.host]
@@ -44,8 +50,11 @@ def the_last_one_outside_is_away(cores: Cores | None = None) -> World:
 
 
 def a_majority_is_lost_beside_one_outside(cores: Cores | None = None) -> World:
-    """Three of four members here end for good.  The last one outside can't be stopped from here,
-    and could serve with them: people are waited for, who end that one, too."""
+    """Three of four managed members die while one external member is left.
+
+    The scheduler cannot stop the external member, which could serve with them.  So it waits for the
+    operator to stop that member too.
+    """
     world = a_cluster_is_taken_in(cores, cluster_size=5)
     for executor in list(by_name(world).values())[:3]:
         executor.kill()
@@ -55,7 +64,7 @@ def a_majority_is_lost_beside_one_outside(cores: Cores | None = None) -> World:
 
 
 def a_cluster_is_let_go(cores: Cores | None = None, **options: Any) -> World:
-    """People start a member outside for each that is left here."""
+    """The operator starts an external member to replace each managed member."""
     world = a_cluster_is_taken_in(cores, **options)
     assert world.outsiders is not None
     for count in (2, 3):

@@ -1,6 +1,6 @@
-"""Simple failures, each of which one planted bug needs at the right moment.
+"""Simple failures, each of which is timed to expose one planted bug.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def a_replaced_scheduler_wakes_up(cores: Cores | None = None) -> World:
 
 
 def agents_are_slow_to_find_a_new_master(cores: Cores | None = None) -> World:
-    """So the master does not answer the first reconciliation."""
+    """The agents register late, so the new master does not answer the first reconciliation."""
     world = healthy(cores, agents=4, cluster_size=3)
     world.inject(MasterAway(pick=59, seconds=5.0))
     world.run(80.0)
@@ -40,7 +40,7 @@ def agents_are_slow_to_find_a_new_master(cores: Cores | None = None) -> World:
 
 
 def a_third_dies_before_two_are_replaced(cores: Cores | None = None) -> World:
-    """Of five members, three are left in etcd's list by then."""
+    """Two of five members have been removed from etcd's list when a third member dies."""
     world = healthy(cores, agents=5)
     for name in ("etcd-1", "etcd-2"):
         host = by_name(world)[name].container.host.name

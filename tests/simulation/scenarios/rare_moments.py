@@ -1,7 +1,8 @@
-"""Worlds in which something happens at a moment that chance seldom hits: while a member is added,
-a new cluster starts, a reseed is under way, or a scheduler takes over.
+"""Scenarios whose timing random schedules seldom produce.
 
-Each takes the cores that are to get through it, and ends before faults do.
+A fault hits during a member's addition, a bootstrap, a recovery or a scheduler failover.  Each
+scenario takes the step functions under test (`cores`), and returns its world before the faults
+heal.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, 
 
 BOOTSTRAP_LIMIT = Options().bootstrap_limit
 A_MOMENT = 10.0
-"""Seconds that do not matter to anybody."""
+"""A short time whose exact length does not matter."""
 
 
 # While a member is added
@@ -46,7 +47,7 @@ def another_dies_when_one_is_added(cores: Cores | None = None) -> World:
 
 
 def a_joiner_loses_its_agent(cores: Cores | None = None) -> World:
-    """So its agent does not hear that it runs."""
+    """The agent of a joining member is down, so it misses the update that the task is running."""
     world = healthy(cores, agents=6)
     world.inject(JoinerLosesItsAgent(pick=0, seconds=30.0))
     _kill(world, "etcd-5")
@@ -55,10 +56,11 @@ def a_joiner_loses_its_agent(cores: Cores | None = None) -> World:
 
 
 def mesos_fails_over_while_one_is_added(cores: Cores | None = None) -> World:
-    """etcd takes its time: when its answer comes, the offer for the member is void."""
+    """etcd responds slowly, so the offer for the new member is invalid when the response
+    arrives."""
     world = healthy(cores, agents=6)
     _slow_down(world, 1.0)
-    _at(world, AddLearner, lambda: world.mesos.fail_over(down=0.1))
+    _after_command(world, AddLearner, lambda: world.mesos.fail_over(down=0.1))
     _kill(world, "etcd-5")
     world.run(60.0)
     _slow_down(world, 0.0)
@@ -66,7 +68,7 @@ def mesos_fails_over_while_one_is_added(cores: Cores | None = None) -> World:
 
 
 def _slow_down(world: World, seconds: float) -> None:
-    """All that the scheduler and the members tell each other."""
+    """Delay all messages between the scheduler and the agents' hosts by `seconds`."""
     for agent in world.mesos.agents:
         world.network.slow(world.scheduler.host.name, agent, seconds)
 
@@ -75,10 +77,10 @@ def _slow_down(world: World, seconds: float) -> None:
 
 
 def members_find_each_other_late(cores: Cores | None = None) -> World:
-    """All have started, and nobody reaches anybody for a while."""
-    world = _begun(cores)
+    """All members have started, but cannot reach each other for a while."""
+    world = _bootstrapping_world(cores)
     agents = world.mesos.agents
-    pairs = [(one, other) for one in agents for other in agents if one < other]
+    pairs = [(agent, other) for agent in agents for other in agents if agent < other]
     _cut(world, pairs)
     reach(world, lambda: len(by_name(world)) == 3)
     world.run(40.0)
@@ -87,28 +89,33 @@ def members_find_each_other_late(cores: Cores | None = None) -> World:
 
 
 def machines_are_lost_with_what_was_launched(cores: Cores | None = None) -> World:
-    """Two of three have no power when their tasks come; their agents are back as new ones, so
-    nobody ever says what became of the tasks."""
-    world = _begun(cores)
+    """Two of three machines lose power just as their tasks are launched.
 
-    def lose() -> None:
-        for agent in _with_members(world)[:2]:
+    Their agents return with new IDs, so Mesos never reports what became of the tasks.
+    """
+    world = _bootstrapping_world(cores)
+
+    def power_off_two() -> None:
+        for agent in _member_hosts(world)[:2]:
             world.mesos.power_off(agent)
             world.clock.call_after(100.0, partial(world.mesos.power_on, agent, new_id=True))
 
-    _at(world, Launch, lose)
+    _after_command(world, Launch, power_off_two)
     world.run(BOOTSTRAP_LIMIT + A_MOMENT)
     return world
 
 
 def what_was_given_up_comes_back(cores: Cores | None = None) -> World:
-    """Two of three start out of everybody's reach, until another cluster serves; then their
-    executors hang."""
-    world = _begun(cores)
+    """Members of an abandoned bootstrap return.
+
+    Two of three members are cut off until another cluster serves.  Their executors hang when the
+    scheduler tries to kill them.
+    """
+    world = _bootstrapping_world(cores)
     pairs: list[tuple[str, str]] = []
 
     def cut_off() -> None:
-        for agent in _with_members(world)[:2]:
+        for agent in _member_hosts(world)[:2]:
             pairs.extend((agent, other) for other in world.network.endpoints if other != agent)
         _cut(world, pairs)
 
@@ -117,36 +124,36 @@ def what_was_given_up_comes_back(cores: Cores | None = None) -> World:
             if name not in [member.name for member in durable(world).members]:
                 executor.core.pause()
 
-    _at(world, Launch, lambda: world.clock.call_after(0.3, cut_off))
+    _after_command(world, Launch, lambda: world.clock.call_after(0.3, cut_off))
     world.run(BOOTSTRAP_LIMIT + 80.0)
     _heal(world, pairs)
-    _at(world, Kill, hang)
+    _after_command(world, Kill, hang)
     world.run(100.0)
     return world
 
 
-def _begun(cores: Cores | None) -> World:
+def _bootstrapping_world(cores: Cores | None) -> World:
     world = World(Options(seed=1, agents=6, elected=False), cores)
     world.start()
     return world
 
 
-def _with_members(world: World) -> list[str]:
-    """The hosts of the agents on which members are to run."""
+def _member_hosts(world: World) -> list[str]:
+    """Return the hosts of the agents on which the record places members."""
     ids = [member.agent_id for member in durable(world).members]
     return [agent for agent in world.mesos.agents if world.mesos.agent_id(agent) in ids]
 
 
 def a_quorum_is_lost_that_nobody_saw(cores: Cores | None = None) -> World:
     """The scheduler reaches no member before two of three are gone; the third does not answer."""
-    world = _begun(cores)
+    world = _bootstrapping_world(cores)
     pairs = [(world.scheduler.host.name, agent) for agent in world.mesos.agents]
-    _at(world, Launch, lambda: _cut(world, pairs))
+    _after_command(world, Launch, lambda: _cut(world, pairs))
     reach(world, lambda: len(by_name(world)) == 3)
     world.run(A_MOMENT)
     first, *others = by_name(world).values()
-    for one in others:
-        one.kill()
+    for executor in others:
+        executor.kill()
     assert first.etcd is not None
     first.etcd.kill()
     world.run(A_MOMENT)
@@ -155,12 +162,12 @@ def a_quorum_is_lost_that_nobody_saw(cores: Cores | None = None) -> World:
     return world
 
 
-# While data are saved
+# During a reseed or restore
 
 
 def a_seed_finds_no_room(cores: Cores | None = None) -> World:
     """The disk of the only survivor is full when a snapshot is restored there."""
-    world = _of_three(cores)
+    world = _cluster_of_three(cores)
 
     def fill(order: orders.Order) -> None:
         world.when(DataMoved, 1, lambda: cause_failure(world, "disk", order.task_id, 20.0))
@@ -172,28 +179,30 @@ def a_seed_finds_no_room(cores: Cores | None = None) -> World:
 
 
 def the_majority_is_back_in_time(cores: Cores | None = None) -> World:
-    """Right when the survivor is asked for a snapshot, which takes it a while."""
-    world = _of_three(cores)
+    """A partition heals just as the survivor is asked for a snapshot, which it is slow to take."""
+    world = _cluster_of_three(cores)
     members = by_name(world)
     away = [members[name].container.host.name for name in ("etcd-1", "etcd-2")]
-    pairs = [(one, other) for one in away for other in world.network.endpoints if other != one]
+    pairs = [(host, other) for host in away for other in world.network.endpoints if other != host]
 
-    def be_back() -> None:
+    def heal_partition() -> None:
         survivor = members["etcd-3"].core
         survivor.pause()
         _heal(world, pairs)
         world.clock.call_after(A_MOMENT, survivor.resume)
 
     _cut(world, pairs)
-    on_executor_command(world, orders.TakeSnapshot, lambda _: world.clock.call_after(0.0, be_back))
-    # Mesos has to give the agents up first.
+    on_executor_command(
+        world, orders.TakeSnapshot, lambda _: world.clock.call_after(0.0, heal_partition)
+    )
+    # Mesos must first mark the agents unreachable.
     world.run(2 * world.options.reseed_timeout)
     return world
 
 
 def the_newest_backup_is_damaged(cores: Cores | None = None) -> World:
-    """When all members are lost, and restored without being asked."""
-    world = _of_three(cores, backup_interval=30.0, restore_automatic=True)
+    """All members are lost, and the automatic restore finds the newest backup damaged."""
+    world = _cluster_of_three(cores, backup_interval=30.0, restore_automatic=True)
     world.run(120.0)
     world.inject(BackupRots(pick=0, seconds=A_MOMENT))
     world.inject(EverybodyKilled(pick=0, seconds=A_MOMENT))
@@ -206,7 +215,7 @@ def the_newest_backup_is_damaged(cores: Cores | None = None) -> World:
 
 def a_takeover_is_contested(cores: Cores | None = None) -> World:
     """Two schedulers claim the same epoch: the write of the first is lost."""
-    world = _of_three(cores)
+    world = _cluster_of_three(cores)
     world.inject(TakeoverContested(pick=0, seconds=3.0))
     world.run(60.0)
     return world
@@ -214,7 +223,7 @@ def a_takeover_is_contested(cores: Cores | None = None) -> World:
 
 def the_record_is_out_of_reach(cores: Cores | None = None) -> World:
     """When a scheduler takes over, no ZooKeeper server answers for a while."""
-    world = _of_three(cores, probe_interval=A_MOMENT)
+    world = _cluster_of_three(cores, probe_interval=A_MOMENT)
     world.zookeeper.stop_servers()
     world.scheduler.kill()
     world.run(60.0)
@@ -223,33 +232,33 @@ def the_record_is_out_of_reach(cores: Cores | None = None) -> World:
 
 
 def the_master_is_gone_for_a_moment(cores: Cores | None = None) -> World:
-    world = _of_three(cores, probe_interval=A_MOMENT)
+    world = _cluster_of_three(cores, probe_interval=A_MOMENT)
     world.mesos.fail_over(down=1.0)
     world.run(60.0)
     return world
 
 
-def _of_three(cores: Cores | None, **others: Any) -> World:
-    """Healthy, with an agent to spare; `others` are Options."""
-    return healthy(cores, agents=4, cluster_size=3, **others)
+def _cluster_of_three(cores: Cores | None, **options: Any) -> World:
+    """Return a healthy cluster of three members with one spare agent."""
+    return healthy(cores, agents=4, cluster_size=3, **options)
 
 
 def _kill(world: World, *names: str) -> None:
-    """All at once, and their data are gone."""
+    """Kill these members' executors at once.  Their data is lost."""
     members = by_name(world)
     for name in names:
         members[name].kill()
 
 
-def _at(world: World, kind: type[Command], happen: Callable[[], object]) -> None:
-    """Let it happen right after the next command of that kind went out."""
+def _after_command(world: World, kind: type[Command], action: Callable[[], object]) -> None:
+    """Call `action` right after the scheduler sends its next command of type `kind`."""
 
-    def act(command: Command) -> bool:
+    def on_command(command: Command) -> bool:
         if isinstance(command, kind):
-            world.clock.call_after(0.0, happen)
+            world.clock.call_after(0.0, action)
         return isinstance(command, kind)
 
-    world.scheduler.watch(act)
+    world.scheduler.watch(on_command)
 
 
 def _cut(world: World, pairs: Iterable[tuple[str, str]]) -> None:

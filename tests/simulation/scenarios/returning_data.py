@@ -1,4 +1,4 @@
-"""Scenarios in which data that was written off turns up again."""
+"""Scenarios in which data that was considered lost becomes available again."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def mount_all(world: World, pause: float = 0.0) -> World:
 
 
 def disks_are_mounted_late(cores: Cores | None = None, **options: Any) -> World:
-    """They are mounted one by one, and no agent is restarted."""
+    """The disks are mounted one by one, and no agent is restarted."""
     return mount_all(without_disks(cores, **options), pause=40.0)
 
 
@@ -56,7 +56,7 @@ def declared_dead(cores: Cores | None = None, **options: Any) -> World:
 
 
 def volumes_return_during_a_restore(cores: Cores | None = None) -> World:
-    """They leave no room for the restore that the operator has requested."""
+    """The returning volumes leave no room for the restore that the operator has requested."""
     world = declared_dead(cores, **FULL_AGENTS)
     world.operator.restore()
     reach(world, lambda: phase(world) == "restoring")

@@ -1,8 +1,10 @@
-"""Worlds of five in which what chance seldom brings about comes together: a quorum goes while its
-survivors are unequal, or while etcd's list is being changed; or it only seems to have gone, or
-would go with one member more; or a member ends while a rollout is undone.
+"""Rare scenarios in a cluster of five, and the helpers that all scenarios share.
 
-Each takes the cores that are to get through it, and ends before faults do.
+Quorum is lost while the survivors' data differs or the member list is changing.  Or quorum only
+seems lost, or one more stop would lose it.  Or a member dies while a rollout is undone.
+
+Each scenario takes the step functions under test (`cores`), and returns its world before the faults
+heal.
 """
 
 from __future__ import annotations
@@ -23,13 +25,13 @@ from etcdmesos.statemachine.step import Command
 
 WITHIN = 400.0
 RESEEDS_WITHIN = 400.0
-"""More than the time after which Mesos gives agents up, and the time-out of a reseed."""
+"""Seconds that cover Mesos's agent timeout plus the reseed timeout."""
 BEHIND, AHEAD = "etcd-1", "etcd-5"
 
 
-def healthy(cores: Cores | None, agents: int, cluster_size: int = 5, **others: Any) -> World:
-    """`others` are Options, too."""
-    options = Options(seed=1, elected=False, agents=agents, cluster_size=cluster_size, **others)
+def healthy(cores: Cores | None, agents: int, cluster_size: int = 5, **overrides: Any) -> World:
+    """Start a world and run it until its cluster is healthy.  `overrides` are fields of Options."""
+    options = Options(seed=1, elected=False, agents=agents, cluster_size=cluster_size, **overrides)
     world = World(options, cores)
     world.start()
     reach(world, lambda: phase(world) == "healthy")
@@ -37,7 +39,7 @@ def healthy(cores: Cores | None, agents: int, cluster_size: int = 5, **others: A
 
 
 def reach(world: World, end: Callable[[], bool]) -> None:
-    """Let time pass until it has come to that."""
+    """Run the world until `condition()` holds.  Fail if the clock passes WAIT_DEADLINE first."""
     world.clock.run_while(lambda: not end(), WITHIN)
     assert end()
 
@@ -52,49 +54,59 @@ def durable(world: World) -> Record:
 
 
 def by_name(world: World) -> dict[str, ExecutorHost]:
-    """The executors that run, by the names of their members."""
-    return {one.etcd.options.name: one for one in world.executors.running if one.etcd is not None}
+    """Return the executors that run an etcd, by member name."""
+    return {
+        executor.etcd.options.name: executor
+        for executor in world.executors.running
+        if executor.etcd is not None
+    }
 
 
 def one_is_behind(cores: Cores | None = None) -> World:
-    """The first, which missed a few writes, and the last are left."""
+    """Only two members survive: BEHIND, which has missed a few writes, and AHEAD."""
     world = healthy(cores, agents=6)
     members = by_name(world)
     behind = members[BEHIND].container.host.name
-    away = [(behind, other) for other in world.mesos.agents if other != behind]
-    for pair in away:
+    cuts = [(behind, other) for other in world.mesos.agents if other != behind]
+    for pair in cuts:
         world.network.cut(*pair)
     written = world.workload.acknowledged
     reach(world, lambda: world.workload.acknowledged >= written + 3)
-    for name, one in members.items():
+    for name, executor in members.items():
         if name not in (BEHIND, AHEAD):
-            one.kill()
-    for pair in away:
+            executor.kill()
+    for pair in cuts:
         world.network.heal(*pair)
     return world
 
 
 def a_removal_is_in_flight(cores: Cores | None = None) -> World:
-    """Of four voters one dies, and its removal shrinks the quorum to two; no scheduler hears that.
-    Two go on serving, out of reach."""
-    world, hosts = _four(cores)
+    """One of four voters dies, and no scheduler learns the result of its removal.
+
+    The removal shrinks the quorum to two, so two unreachable members keep serving.
+    """
+    world, hosts = _four_of_five_members(cores)
     by_name(world)["etcd-2"].kill()
-    return _cut_in_two(world, hosts)
+    return _partition_during_removal(world, hosts)
 
 
 def a_stranger_votes(cores: Cores | None = None) -> World:
-    """To four voters somebody adds a fifth by hand, which may serve with two out of reach: its
-    removal was asked for, and no scheduler knows what became of that."""
-    world, hosts = _four(cores)
-    through = by_name(world)["etcd-5"].etcd
-    assert through is not None
-    world.operator.add(through, "http://10.9.9.9:2380", learner=False)
-    return _cut_in_two(world, hosts)
+    """The operator adds a fifth voter by hand, which may serve with two unreachable members.
+
+    Its removal has been requested, but no scheduler knows the result.
+    """
+    world, hosts = _four_of_five_members(cores)
+    etcd = by_name(world)["etcd-5"].etcd
+    assert etcd is not None
+    world.operator.add(etcd, "http://10.9.9.9:2380", learner=False)
+    return _partition_during_removal(world, hosts)
 
 
 def etcd_refuses_to_say_anything(cores: Cores | None = None) -> World:
-    """etcd's users are switched on, the scheduler knows none, and nobody is told how members are.
-    They serve on, for as long as a reseed may wait and longer."""
+    """Authentication is enabled, and etcd denies even status requests without credentials.
+
+    The scheduler has no credentials.  The members keep serving for longer than a reseed would wait.
+    """
     world = healthy(cores, agents=6)
     world.inject(UsersSwitched(seconds=RESEEDS_WITHIN))
     reach(world, lambda: all(p.raft.state.users for p in world.etcd.processes))
@@ -105,20 +117,20 @@ def etcd_refuses_to_say_anything(cores: Cores | None = None) -> World:
 
 
 def a_restart_would_cost_the_quorum(cores: Cores | None = None) -> World:
-    """Two of five are without power when the operator has the last one restarted."""
+    """Two of five members have no power when the operator requests a restart of another."""
     world = healthy(cores, agents=5, keeps_sandboxes=True)
     members = by_name(world)
     for name in ("etcd-1", "etcd-2"):
         world.mesos.power_off(members[name].container.host.name)
     reach(world, lambda: phase(world) == "degraded")
-    world.operator.restart([one.name for one in durable(world).members].index(AHEAD))
-    reach(world, lambda: any(one.renewal for one in durable(world).members))
+    world.operator.restart([member.name for member in durable(world).members].index(AHEAD))
+    reach(world, lambda: any(member.renewal for member in durable(world).members))
     world.run(10.0)
     return world
 
 
 def a_rollout_is_undone(cores: Cores | None = None) -> World:
-    """One member has other resources when the operator goes back, and then another one ends."""
+    """The operator undoes a rollout that has changed one member, and then another member dies."""
     world = healthy(cores, agents=6, keeps_sandboxes=True)
     undo_a_rollout(world)
     reach(world, lambda: bool(rollout := durable(world).rollout) and rollout.undone)
@@ -127,7 +139,7 @@ def a_rollout_is_undone(cores: Cores | None = None) -> World:
 
 
 def a_rollout_was_undone(cores: Cores | None = None) -> World:
-    """All members have what they had before, and then one ends."""
+    """A member dies after an undone rollout has restored all members' resources."""
     world = healthy(cores, agents=6, keeps_sandboxes=True)
     undo_a_rollout(world)
     reach(world, lambda: bool(rollout := durable(world).rollout) and rollout.stopped == UNDONE)
@@ -136,53 +148,58 @@ def a_rollout_was_undone(cores: Cores | None = None) -> World:
 
 
 def begin_a_rollout(world: World) -> None:
-    """To fewer cpus."""
+    """Start a rollout that reduces the members' CPUs."""
     world.settings = evolve(world.settings, cpus=REDUCED_CPUS)
     world.scheduler.kill()
     world.operator.keep_rolling_out()
 
 
 def undo_a_rollout(world: World) -> None:
-    """Begin one, and go back once a member was changed."""
+    """Start a rollout, and undo it once it has changed a member."""
     begin_a_rollout(world)
     reach(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
     world.operator.undo_rollout()
 
 
 def cpus(world: World) -> list[float]:
-    """What each member was launched with."""
+    """Return the CPUs that each member's latest task was launched with."""
     members = durable(world).members
     return [float(member.tasks[-1].given["cpus"]) for member in members if member.tasks]
 
 
-def _four(cores: Cores | None) -> tuple[World, dict[str, str]]:
-    """One of five is gone for good, and there is no agent for another; and all their hosts."""
+def _four_of_five_members(cores: Cores | None) -> tuple[World, dict[str, str]]:
+    """Return a cluster that has lost one of five members, and all five hosts by member name.
+
+    No agent is free for a replacement.
+    """
     world = healthy(cores, agents=5)
-    hosts = {name: one.container.host.name for name, one in by_name(world).items()}
+    hosts = {name: executor.container.host.name for name, executor in by_name(world).items()}
     world.mesos.power_off(hosts["etcd-1"])
     reach(world, lambda: len(durable(world).members) == 4 and durable(world).change is None)
     return world, hosts
 
 
-def _cut_in_two(world: World, hosts: dict[str, str]) -> World:
-    """Once a removal was asked for the scheduler dies; then two members can be reached by nobody
-    but each other, for as long as a reseed may wait."""
-    asked: list[Command] = []
+def _partition_during_removal(world: World, hosts: dict[str, str]) -> World:
+    """Kill the scheduler as soon as it requests a removal, and then cut two members off.
 
-    def act(command: Command) -> bool:
+    They reach only each other, for longer than a reseed would wait.
+    """
+    removals: list[Command] = []
+
+    def kill_after_removal(command: Command) -> bool:
         if isinstance(command, RemoveMember):
-            asked.append(command)
+            removals.append(command)
             world.clock.call_after(0.0, world.scheduler.kill)
-        return bool(asked)
+        return bool(removals)
 
-    world.scheduler.watch(act)
-    reach(world, lambda: bool(asked))
+    world.scheduler.watch(kill_after_removal)
+    reach(world, lambda: bool(removals))
     world.run(1.0)
-    away = (hosts["etcd-3"], hosts["etcd-4"])
-    for one in away:
+    isolated = (hosts["etcd-3"], hosts["etcd-4"])
+    for host in isolated:
         for other in world.network.endpoints:
-            if other not in away:
-                world.network.cut(one, other)
+            if other not in isolated:
+                world.network.cut(host, other)
     assert durable(world).change is not None
     world.run(RESEEDS_WITHIN)
     return world

@@ -1,4 +1,4 @@
-"""The clusters that every contract test is held to."""
+"""Runs every contract test against the simulated and the real etcd of each version."""
 
 from __future__ import annotations
 

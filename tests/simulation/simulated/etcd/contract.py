@@ -1,7 +1,7 @@
 """One small interface over simulated and real etcd, for the contract tests.
 
-Members are numbers.  A call answers with its value or with the GatewayError it ended in.  Elections
-are quicker than by default, in both, so that the real part stays short.
+Members are identified by numbers.  A call returns its value or its GatewayError.  Both kinds of
+etcd elect faster than by default, so that the tests with the real one stay short.
 """
 
 from __future__ import annotations
@@ -15,21 +15,24 @@ from tests.support.waiting import TimedOut
 
 TOKEN = "etcd-cluster"
 HEARTBEAT, ELECTION = 40, 400
-"""Milliseconds.  Shorter, and a real leader on a busy machine is deposed for nothing."""
+"""Raft's timing in milliseconds.  With less, a real leader on a busy machine is deposed."""
 PATIENCE = 10.0
 """Seconds a call waits by default."""
 SILENCE = 0.5
-"""Seconds after which no answer to Status is taken for none at all."""
+"""Seconds without a response to Status after which a member counts as silent."""
 HEALTHY_AFTER = 5.3
-"""Seconds a connection must have stood before etcd lets the list be changed."""
+"""Seconds for which peers must be connected before etcd allows a membership change."""
 
 NOTICED_AFTER = 0.5
-"""Seconds within which a member notices that a peer's process has died.  Before that it may still
-count the dead one: 7 of 8 adds sent right behind a SIGKILL were accepted by the real one."""
+"""Seconds within which a member notices that a peer's process has died.
+
+Until then it may count the dead peer: real etcd accepted 7 of 8 adds that were sent right after a
+SIGKILL.
+"""
 
 
 class Cluster(Protocol):
-    """Some etcd members on hosts or ports of their own, and what is done to them."""
+    """The operations on a set of etcd members, each of which has its own host or ports."""
 
     version: str
     timeout: float
@@ -46,7 +49,7 @@ class Cluster(Protocol):
         force: bool = False,
         quota: int = 0,
     ) -> None:
-        """Start a member on its directory, once the others of `initial` that run answer peers."""
+        """Start a member on its directory, once the running members of `initial` serve peers."""
         ...
 
     def kill(self, number: int) -> None: ...
@@ -54,7 +57,7 @@ class Cluster(Protocol):
     def pause(self, number: int) -> None: ...
     def resume(self, number: int) -> None: ...
     def exit_status(self, number: int) -> int | None:
-        """The status it ended with; None while it runs."""
+        """Return the member's exit status, or None while it runs."""
         ...
 
     def logged(self, number: int, text: str) -> bool: ...
@@ -75,16 +78,19 @@ class Cluster(Protocol):
     def disarm(self, number: int, member_id: str) -> object: ...
 
     def switch_users(self, number: int, on: bool) -> None:
-        """`etcdctl auth enable` or disable; all other calls are nobody's in particular."""
+        """Enable or disable authentication.  All other calls are sent without credentials."""
         ...
 
     def snapshot(self, number: int) -> object:
-        """A snapshot over the network."""
+        """Download a snapshot from the member."""
         ...
 
     def restore(self, snapshot: object, number: int, token: str, *, bump: int = 0) -> None:
-        """Restore it as the only member `number`, whose directory is free; revisions go up by
-        `bump`."""
+        """Restore `snapshot` as a cluster whose only member is `number`, raising revisions by
+        `bump`.
+
+        That member must have no data directory.
+        """
         ...
 
     def copy_data(self, number: int, to: int) -> None: ...
@@ -107,19 +113,22 @@ def health(cluster: Cluster, number: int) -> MemberHealth:
 
 
 def settled(cluster: Cluster, number: int) -> bool:
-    """Whether it has applied whatever is committed."""
+    """Return whether the member has applied all committed entries."""
     answer = health(cluster, number)
     return answer.applied_index == answer.commit_index
 
 
 def silent(cluster: Cluster, number: int) -> bool:
-    """Whether it listens and answers nothing, not even Status."""
+    """Return whether the member accepts connections but does not respond, even to Status."""
     answer = cluster.status(number, SILENCE)
     return isinstance(answer, GatewayError) and answer.outcome is Outcome.UNKNOWN
 
 
 def serves(cluster: Cluster, number: int) -> bool:
-    """For `until`: a member that is starting may leave a request unanswered."""
+    """Return whether the member reports a leader.
+
+    The timeout is short, because a starting member may leave a request unanswered.
+    """
     answer = cluster.status(number, 1.0)
     return isinstance(answer, MemberHealth) and answer.leader != ""
 
@@ -132,23 +141,27 @@ def bootstrap(cluster: Cluster, size: int) -> None:
 
 
 def written(cluster: Cluster, number: int, key: str) -> int:
-    """Write until it is acknowledged; an answer that was lost may have been a yes."""
+    """Retry a put until it is acknowledged, and return its revision.
+
+    An attempt whose response was lost may have been committed too.
+    """
     answers: list[int | GatewayError] = []
 
-    def again() -> int | None:
+    def try_put() -> int | None:
         answers.append(cluster.put(number, key))
         return answers[-1] if isinstance(answers[-1], int) else None
 
-    until(cluster, lambda: again() is not None)
+    until(cluster, lambda: try_put() is not None)
     answer = answers[-1]
     assert isinstance(answer, int)
     return answer
 
 
 def leader_of(cluster: Cluster, numbers: range | list[int]) -> int:
-    found = [health(cluster, number) for number in numbers]
-    ids = [one.member_id for one in found]
-    return numbers[ids.index(found[0].leader)]
+    """Return the number of the member that the first of `numbers` reports as the leader."""
+    statuses = [health(cluster, number) for number in numbers]
+    ids = [status.member_id for status in statuses]
+    return numbers[ids.index(statuses[0].leader)]
 
 
 def ends(cluster: Cluster, number: int) -> int:
@@ -159,10 +172,12 @@ def ends(cluster: Cluster, number: int) -> int:
 
 
 def error(answer: object) -> tuple[Outcome, str]:
+    """Assert that a call has failed, and return its outcome and message."""
     assert isinstance(answer, GatewayError), answer
     return answer.outcome, str(answer)
 
 
 def listed(answer: MemberList | GatewayError) -> tuple[ListedMember, ...]:
+    """Assert that a MemberList call has succeeded, and return the members."""
     assert isinstance(answer, MemberList), answer
     return answer.members

@@ -93,11 +93,11 @@ class Real:
         return Gateway(self._process(number).client_url, timeout or self.timeout)
 
     def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError:
-        return _outcome(lambda: self._gateway(number, timeout).status())
+        return _value_or_error(lambda: self._gateway(number, timeout).status())
 
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError:
         request = {"key": _base64(key), "value": _base64("x" * size)}
-        return _outcome(
+        return _value_or_error(
             lambda: int(self._gateway(number).call("/v3/kv/put", request)["header"]["revision"])
         )
 
@@ -105,45 +105,49 @@ class Real:
         request = {"key": _base64(key), "serializable": serializable}
 
         def read() -> int:
-            found = self._gateway(number).call("/v3/kv/range", request).get("kvs", ())
-            return int(found[0]["mod_revision"]) if found else 0
+            key_values = self._gateway(number).call("/v3/kv/range", request).get("kvs", ())
+            return int(key_values[0]["mod_revision"]) if key_values else 0
 
-        return _outcome(read)
+        return _value_or_error(read)
 
     def progress(self, number: int) -> GatewayError | None:
-        return _outcome(lambda: prove_progress(self._process(number).client_url, self.timeout))
+        return _value_or_error(
+            lambda: prove_progress(self._process(number).client_url, self.timeout)
+        )
 
     def members(self, number: int, *, linearizable: bool) -> MemberList | GatewayError:
         gateway = self._gateway(number)
         if not linearizable:
-            return _outcome(gateway.list_members_without_quorum)
+            return _value_or_error(gateway.list_members_without_quorum)
         # Not `list_members`, which adds a linearizable read for the sake of 3.4.
         request = {"linearizable": True}
-        answer = _outcome(lambda: gateway.call("/v3/cluster/member/list", request))
+        answer = _value_or_error(lambda: gateway.call("/v3/cluster/member/list", request))
         return answer if isinstance(answer, GatewayError) else _member_list(answer)
 
     def add(self, number: int, new: int, *, learner: bool = True) -> ListedMember | GatewayError:
         request = {"peerURLs": [self.peer_url(new)], "isLearner": learner}
-        answer = _outcome(lambda: self._gateway(number).call("/v3/cluster/member/add", request))
+        answer = _value_or_error(
+            lambda: self._gateway(number).call("/v3/cluster/member/add", request)
+        )
         if isinstance(answer, GatewayError):
             return answer
-        return _listed(answer["member"])
+        return _listed_member(answer["member"])
 
     def promote(self, number: int, member_id: str) -> GatewayError | None:
-        return _outcome(lambda: self._gateway(number).promote(member_id))
+        return _value_or_error(lambda: self._gateway(number).promote(member_id))
 
     def remove(self, number: int, member_id: str) -> GatewayError | None:
-        return _outcome(lambda: self._gateway(number).remove_member(member_id))
+        return _value_or_error(lambda: self._gateway(number).remove_member(member_id))
 
     def move_leader(self, number: int, to: str) -> GatewayError | None:
         request = {"targetID": str(int(to, 16))}
         call = "/v3/maintenance/transfer-leadership"
-        answer = _outcome(lambda: self._gateway(number).call(call, request))
+        answer = _value_or_error(lambda: self._gateway(number).call(call, request))
         return answer if isinstance(answer, GatewayError) else None
 
     def disarm(self, number: int, member_id: str) -> object:
         request = {"action": "DEACTIVATE", "memberID": str(int(member_id, 16)), "alarm": "NOSPACE"}
-        return _outcome(lambda: self._gateway(number).call("/v3/maintenance/alarm", request))
+        return _value_or_error(lambda: self._gateway(number).call("/v3/maintenance/alarm", request))
 
     def switch_users(self, number: int, on: bool) -> None:
         url = self._process(number).client_url
@@ -155,7 +159,7 @@ class Real:
         else:
             etcdctl(self.version, url, "auth", "disable", user=ROOT)
 
-    def _tool(self, name: str, *arguments: str) -> None:
+    def _run_tool(self, name: str, *arguments: str) -> None:
         environment = {**os.environ, "ETCDCTL_API": "3"}
         subprocess.run(
             [str(binary(self.version, name)), *arguments],
@@ -169,13 +173,13 @@ class Real:
         self._snapshots += 1
         path = self.folder / f"snapshot{self._snapshots}"
         endpoint = f"--endpoints={self._process(number).client_url}"
-        self._tool("etcdctl", endpoint, "snapshot", "save", str(path))
+        self._run_tool("etcdctl", endpoint, "snapshot", "save", str(path))
         return path
 
     def restore(self, snapshot: object, number: int, token: str, *, bump: int = 0) -> None:
         process = self._process(number)
         tool = "etcdctl" if self.version.startswith("3.4") else "etcdutl"
-        self._tool(
+        self._run_tool(
             tool,
             *("snapshot", "restore", str(snapshot), f"--name=m{number}"),
             f"--initial-cluster=m{number}={process.peer_url}",
@@ -192,13 +196,13 @@ class Real:
         shutil.rmtree(self._process(number).folder / "data", ignore_errors=True)
 
     def close(self) -> None:
-        """Kill what still runs, remove what was written."""
+        """Kill all etcd processes, and delete their files."""
         for process in self._processes.values():
             process.kill()
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def _outcome(call: Callable[[], T]) -> T | GatewayError:
+def _value_or_error(call: Callable[[], T]) -> T | GatewayError:
     try:
         return call()
     except GatewayError as error:
@@ -209,7 +213,7 @@ def _base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def _listed(entry: dict[str, Any]) -> ListedMember:
+def _listed_member(entry: dict[str, Any]) -> ListedMember:
     return ListedMember(
         id=f"{int(entry['ID']):016x}",
         name=entry.get("name", ""),
@@ -220,6 +224,6 @@ def _listed(entry: dict[str, Any]) -> ListedMember:
 
 
 def _member_list(answer: dict[str, Any]) -> MemberList:
-    members = sorted((_listed(entry) for entry in answer["members"]), key=lambda m: m.id)
+    members = sorted((_listed_member(entry) for entry in answer["members"]), key=lambda m: m.id)
     cluster_id = f"{int(answer['header']['cluster_id']):016x}"
     return MemberList(cluster_id=cluster_id, members=tuple(members))

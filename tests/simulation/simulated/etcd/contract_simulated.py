@@ -67,9 +67,10 @@ class Simulated:
         self.world.run(seconds)
         self.world.etcd.check()
 
-    def _ask(
+    def _call(
         self, number: int, call: str, *arguments: Any, timeout: float | None = None, **more: Any
     ) -> Any:
+        """Call the client method named `call` on a member, and return its value or error."""
         client = self.world.asking(timeout or self.timeout)
         url = f"http://h{number}:2379"
         return self.world.ask(
@@ -77,36 +78,36 @@ class Simulated:
         )
 
     def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError:
-        return self._ask(number, "status", timeout=timeout)  # type: ignore[no-any-return]
+        return self._call(number, "status", timeout=timeout)  # type: ignore[no-any-return]
 
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError:
-        return self._ask(number, "put", key, size=size)  # type: ignore[no-any-return]
+        return self._call(number, "put", key, size=size)  # type: ignore[no-any-return]
 
     def get(self, number: int, key: str, *, serializable: bool) -> int | GatewayError:
-        return self._ask(number, "get", key, serializable=serializable)  # type: ignore[no-any-return]
+        return self._call(number, "get", key, serializable=serializable)  # type: ignore[no-any-return]
 
     def progress(self, number: int) -> GatewayError | None:
-        return self._ask(number, "prove_progress")  # type: ignore[no-any-return]
+        return self._call(number, "prove_progress")  # type: ignore[no-any-return]
 
     def members(self, number: int, *, linearizable: bool) -> MemberList | GatewayError:
-        return self._ask(number, "list_members", linearizable=linearizable)  # type: ignore[no-any-return]
+        return self._call(number, "list_members", linearizable=linearizable)  # type: ignore[no-any-return]
 
     def add(self, number: int, new: int, *, learner: bool = True) -> ListedMember | GatewayError:
         urls = (self.peer_url(new),)
-        return self._ask(number, "add_member", urls, learner=learner)  # type: ignore[no-any-return]
+        return self._call(number, "add_member", urls, learner=learner)  # type: ignore[no-any-return]
 
     def promote(self, number: int, member_id: str) -> GatewayError | None:
-        return self._ask(number, "promote", member_id)  # type: ignore[no-any-return]
+        return self._call(number, "promote", member_id)  # type: ignore[no-any-return]
 
     def remove(self, number: int, member_id: str) -> GatewayError | None:
-        return self._ask(number, "remove_member", member_id)  # type: ignore[no-any-return]
+        return self._call(number, "remove_member", member_id)  # type: ignore[no-any-return]
 
     def move_leader(self, number: int, to: str) -> GatewayError | None:
-        return self._ask(number, "move_leader", to)  # type: ignore[no-any-return]
+        return self._call(number, "move_leader", to)  # type: ignore[no-any-return]
 
     def disarm(self, number: int, member_id: str) -> object:
-        alarms = self._ask(number, "alarms")
-        return [self._ask(number, "disarm", alarm) for alarm in alarms]
+        alarms = self._call(number, "alarms")
+        return [self._call(number, "disarm", alarm) for alarm in alarms]
 
     def switch_users(self, number: int, on: bool) -> None:
         root = evolve(self.world.asking(self.timeout), user=True)
@@ -114,7 +115,7 @@ class Simulated:
         assert self.world.ask(lambda done: root.set_auth_enabled(url, on, done)) is None
 
     def snapshot(self, number: int) -> object:
-        return self._ask(number, "snapshot")
+        return self._call(number, "snapshot")
 
     def restore(self, snapshot: object, number: int, token: str, *, bump: int = 0) -> None:
         assert isinstance(snapshot, Snapshot)
@@ -143,4 +144,4 @@ class Simulated:
         self.world.hosts[f"h{number}"].disk.delete("/data")
 
     def close(self) -> None:
-        """Nothing is left behind."""
+        """Do nothing: the simulation has no processes or files to clean up."""

@@ -1,6 +1,6 @@
-"""Random schedules of faults against simulated etcd, and a watch over raft's invariants.
+"""Random fault schedules for the simulated etcd, and a checker of raft's invariants.
 
-Names of the properties are those of the raft paper, section 5, figure 3.
+The properties are named as in the raft paper, section 5, figure 3.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.simulation.simulated.etcd.simulated import World
 
 
 class Watch:
-    """Remembers who led, what was applied where, and what was acknowledged."""
+    """Records and checks each term's leader, the applied entries and the acknowledged writes."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -28,32 +28,38 @@ class Watch:
         world.etcd.on_applied = self._applied
 
     def _elected(self, process: EtcdProcess) -> None:
-        """Election safety: at most one leader in a term.  Leader completeness: it has every
-        committed entry."""
+        """Check election safety and leader completeness.
+
+        A term has at most one leader, and that leader has every committed entry.
+        """
         raft = process.raft
-        place = process.cluster_id, raft.term
-        assert self.leaders.setdefault(place, raft.id) == raft.id, f"two leaders in {raft.term}"
+        cluster_term = process.cluster_id, raft.term
+        assert self.leaders.setdefault(cluster_term, raft.id) == raft.id, (
+            f"two leaders in {raft.term}"
+        )
         for index in range(raft.log.base_index + 1, self.highest.get(process.cluster_id, 0) + 1):
             entry = self.applied.get((process.cluster_id, index))
             own = raft.log.entry(index) if index <= raft.log.last_index else None
             assert entry is None or own == entry, f"a leader without committed entry {index}"
 
     def _applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
-        """State machine safety: nobody applies another entry at an index."""
-        place = process.cluster_id, index
-        assert self.applied.setdefault(place, entry) == entry, f"two entries applied at {index}"
+        """Check state machine safety: all members apply the same entry at an index."""
+        cluster_index = process.cluster_id, index
+        assert self.applied.setdefault(cluster_index, entry) == entry, (
+            f"two entries applied at {index}"
+        )
         self.highest[process.cluster_id] = max(self.highest.get(process.cluster_id, 0), index)
 
     def check_logs(self) -> None:
-        """Log matching: two logs with an entry of one index and term agree up to there."""
+        """Check log matching: logs that share an entry's index and term agree up to it."""
         running = [p for p in self.world.etcd.processes if p.serving_peers]
         for number, a in enumerate(running):
             for b in running[number + 1 :]:
                 if a.cluster_id == b.cluster_id:
-                    _logs_match(a, b)
+                    _assert_logs_match(a, b)
 
     def check_acknowledged(self) -> None:
-        """Every acknowledged write is there once the cluster is whole again."""
+        """Check that the leader of the healed cluster has every acknowledged write."""
         leader = self.world.leader()
         if leader is None:
             # A member that was removed, or never got to start, may have been needed.
@@ -63,28 +69,30 @@ class Watch:
             assert leader.raft.state.keys.get(key) == revision, f"{key} is lost"
 
     def quorum_runs(self) -> bool:
-        """Whether everybody who runs sees a quorum of the list he has applied.
+        """Return whether a quorum is running according to each running member's own list.
 
-        Who was restarted may have forgotten that a removal was committed, and wait for the removed
-        one: the commit index gets to disk with the next entry only.
+        A restarted member may have forgotten that a removal was committed, and wait for the removed
+        member.  The commit index reaches the disk only with the next entry.
         """
         running = {p.member_id: p for p in self.world.etcd.processes if p.serving_peers}
         lists = [process.raft.state.voters for process in running.values()]
-        return all(sum(one in running for one in voters) >= quorum(len(voters)) for voters in lists)
+        return all(
+            sum(voter in running for voter in voters) >= quorum(len(voters)) for voters in lists
+        )
 
 
-def _logs_match(a: EtcdProcess, b: EtcdProcess) -> None:
-    one, other = a.raft.log, b.raft.log
-    first = max(one.base_index, other.base_index) + 1
-    last = min(one.last_index, other.last_index)
-    while last >= first and one.term_at(last) != other.term_at(last):
+def _assert_logs_match(a: EtcdProcess, b: EtcdProcess) -> None:
+    log_a, log_b = a.raft.log, b.raft.log
+    first = max(log_a.base_index, log_b.base_index) + 1
+    last = min(log_a.last_index, log_b.last_index)
+    while last >= first and log_a.term_at(last) != log_b.term_at(last):
         last -= 1
     for index in range(first, last + 1):
-        assert one.entry(index) == other.entry(index), f"logs differ at {index}"
+        assert log_a.entry(index) == log_b.entry(index), f"logs differ at {index}"
 
 
 class Schedule:
-    """One random run: faults that leave a majority its disks, writes, changes of the list."""
+    """One random run of writes, membership changes, and faults that spare a majority's disks."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -110,7 +118,7 @@ class Schedule:
         ]  # fmt: skip
 
     def run(self, actions: int = 80) -> None:
-        """Break things, then heal them and look whether everything is there."""
+        """Inject faults, heal them, and check that no acknowledged write is lost."""
         for _ in range(actions):
             self.act()
             self.world.etcd.check()
@@ -121,6 +129,7 @@ class Schedule:
         self.watch.check_acknowledged()
 
     def act(self) -> None:
+        """Send a few writes, maybe inject a fault, and advance the time."""
         for _ in range(self.random.randrange(4)):
             self.put()
         if self.random.random() < 0.7:
@@ -130,6 +139,7 @@ class Schedule:
         )
 
     def running(self) -> EtcdProcess | None:
+        """Return a random running process, or None."""
         processes = self.world.etcd.processes
         return self.random.choice(processes) if processes else None
 
@@ -163,7 +173,7 @@ class Schedule:
             process.resume()
 
     def restart(self) -> None:
-        """Start a member that has ended and was not removed, on its own data."""
+        """Restart a random member that has exited and was not removed, with its data."""
         ended = [
             process
             for process in self.world.processes.values()
@@ -174,8 +184,8 @@ class Schedule:
 
     def start_again(self, process: EtcdProcess) -> None:
         number = int(process.options.name[1:])
-        kept = process.host.disk.read("/data")
-        if isinstance(kept, DataDirectory) and not kept.empty:
+        directory = process.host.disk.read("/data")
+        if isinstance(directory, DataDirectory) and not directory.empty:
             self.world.start(number, **self.options)
         elif number < self.size:
             self.world.start(number, self.initial, **self.options)
@@ -188,8 +198,8 @@ class Schedule:
             host.power_on()
 
     def cut(self) -> None:
-        parties = self.world.network.endpoints
-        a, b = self.random.choice(parties), self.random.choice(parties)
+        endpoints = self.world.network.endpoints
+        a, b = self.random.choice(endpoints), self.random.choice(endpoints)
         if self.random.random() < 0.3:
             self.world.network.isolate(a)
         elif a != b:
@@ -203,13 +213,13 @@ class Schedule:
         disk.stalled_until = self.world.clock.now + self.random.random() * 4
 
     def slow(self) -> None:
-        """Messages between two hosts take so long that they overtake whole elections."""
+        """Set a random delay between two hosts, which may outlast a whole election."""
         hosts = self.world.hosts.all()
         a, b = self.random.choice(hosts), self.random.choice(hosts)
         self.world.network.slow(a.name, b.name, self.random.choice([0.0, 0.3, 2.0]))
 
     def crash_in_write(self) -> None:
-        """A leader is killed while it writes, comes back, and somebody else goes."""
+        """Kill the leader during a write, kill another member, and restart the leader."""
         leader = self.world.leader()
         if leader is None:
             return
@@ -224,7 +234,7 @@ class Schedule:
             self.start_again(leader)
 
     def crash_in_election(self) -> None:
-        """A leader goes, votes are slow to be written and to arrive, and a voter is killed."""
+        """Kill the leader, and restart a member while votes are slow to be saved and sent."""
         leader = self.world.leader()
         if leader is None:
             return
@@ -242,19 +252,21 @@ class Schedule:
             host.disk.slowness = 1.0
 
     def change_twice(self) -> None:
-        """Two changes of the list at once, and a cut."""
+        """Request two membership changes at once, and then cut the network."""
         self.change_list()
         self.change_list()
         self.world.run(0.01 * self.random.random())
         self.cut()
 
     def move_leader(self) -> None:
-        leader, to = self.world.leader(), self.running()
-        if leader is not None and to is not None and to.member_id:
+        leader = self.world.leader()
+        target = self.running()
+        if leader is not None and target is not None and target.member_id:
             url = leader.options.client_url
-            self.world.client.move_leader(url, f"{to.member_id:016x}", lambda _: None)
+            self.world.client.move_leader(url, f"{target.member_id:016x}", lambda _: None)
 
     def change_list(self) -> None:
+        """Add a member, remove one, or promote the learners, at random."""
         leader = self.world.leader()
         if leader is None:
             return
@@ -264,15 +276,16 @@ class Schedule:
         if choice < 0.4 and len(members) <= self.size:
             self.add(url)
         elif choice < 0.7:
-            one = self.random.choice(members)
-            self.world.client.remove_member(url, f"{one.id:016x}", lambda _: None)
+            victim = self.random.choice(members)
+            self.world.client.remove_member(url, f"{victim.id:016x}", lambda _: None)
         else:
             for member in members:
                 if member.learner:
                     self.world.client.promote(url, f"{member.id:016x}", lambda _: None)
 
     def add(self, url: str) -> None:
-        number, self.next_number = self.next_number, self.next_number + 1
+        number = self.next_number
+        self.next_number += 1
         learner = self.random.random() < 0.7
 
         def added(answer: Any) -> None:

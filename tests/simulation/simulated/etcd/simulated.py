@@ -27,15 +27,15 @@ class World:
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
         self.client = EtcdClient(self.network, "client")
         self.trace: list[str] = []
-        self.etcd.on_event = self._note
+        self.etcd.on_event = self._add_to_trace
         self.processes: dict[str, EtcdProcess] = {}
-        """The last process started of each name."""
+        """The most recently started process of each member, by name."""
 
-    def _note(self, process: EtcdProcess, what: str) -> None:
-        self.trace.append(f"{self.clock.now:.6f} {process.options.name} {what}")
+    def _add_to_trace(self, process: EtcdProcess, message: str) -> None:
+        self.trace.append(f"{self.clock.now:.6f} {process.options.name} {message}")
 
     def options(self, number: int, initial: Sequence[int] = (), **more: Any) -> EtcdOptions:
-        """How member `number` is started, on a host of its own."""
+        """Return the options that start member `number` on a host of its own."""
         return EtcdOptions(
             name=f"m{number}",
             data_directory="/data",
@@ -46,7 +46,7 @@ class World:
         )
 
     def start(self, number: int, initial: Sequence[int] = (), **more: Any) -> EtcdProcess:
-        """Start member `number`, once or again."""
+        """Start or restart member `number`."""
         name = f"h{number}"
         if name not in self.network.endpoints:
             self.hosts.add(name)
@@ -56,7 +56,7 @@ class World:
         return process
 
     def bootstrap(self, size: int, **more: Any) -> list[EtcdProcess]:
-        """Start a new cluster; returns when every member serves."""
+        """Start a new cluster, and wait until every member serves."""
         processes = [self.start(number, range(size), **more) for number in range(size)]
         self.until(lambda: all(process.ready for process in processes))
         return processes
@@ -78,11 +78,11 @@ class World:
         return answers[0]
 
     def asking(self, timeout: float) -> EtcdClient:
-        """A client with another time-out."""
+        """Return a copy of the client that waits for `timeout` seconds."""
         return evolve(self.client, timeout=timeout)
 
     def leader(self) -> EtcdProcess | None:
-        """The running process that leads in the highest term."""
+        """Return the running leader with the highest term, or None."""
         leading = [
             process
             for process in self.etcd.processes

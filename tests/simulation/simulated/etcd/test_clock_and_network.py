@@ -1,4 +1,4 @@
-"""Virtual time and the network between parties."""
+"""Tests of the simulation's clock, network and disks."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def network() -> Network:
     return network
 
 
-def test_calls_come_in_the_order_of_their_times() -> None:
-    """And at one time in the order in which they were asked for; cancelled ones not at all."""
+def test_callbacks_run_in_the_order_of_their_due_times() -> None:
+    """Callbacks with the same time run in the order of scheduling, and cancelled ones never run."""
     clock = Clock()
     seen: list[str] = []
     clock.call_at(2.0, seen.append, "c")
@@ -50,8 +50,7 @@ def test_calls_come_in_the_order_of_their_times() -> None:
     assert [clock.step(), clock.step()] == [True, False]
 
 
-def test_a_world_that_runs_in_circles_is_stopped() -> None:
-    """Rather than for ever."""
+def test_an_endless_loop_of_callbacks_raises_runaway() -> None:
     clock = Clock()
 
     def again() -> None:
@@ -62,8 +61,11 @@ def test_a_world_that_runs_in_circles_is_stopped() -> None:
         clock.run_until(1.0, calls_max=1000)
 
 
-def test_a_cut_stops_what_is_sent_and_what_is_under_way(network: Network) -> None:
-    """One way or both; nothing comes after all unless late messages are wanted."""
+def test_a_cut_drops_new_messages_and_those_in_transit(network: Network) -> None:
+    """A one-way cut spares the other direction.
+
+    By default, healing delivers no dropped message.
+    """
     seen: list[str] = []
     network.deliver("a", "b", seen.append, "before")
     network.clock.run_until(1.0)
@@ -79,7 +81,7 @@ def test_a_cut_stops_what_is_sent_and_what_is_under_way(network: Network) -> Non
 
 
 def test_late_messages_come_when_a_cut_heals_in_time(network: Network) -> None:
-    """As TCP sends again what was not acknowledged, for a while."""
+    """This models TCP, which retransmits unacknowledged data for a while."""
     network.late_probability = 1.0
     seen: list[str] = []
     network.cut("a", "b")
@@ -96,8 +98,7 @@ def test_late_messages_come_when_a_cut_heals_in_time(network: Network) -> None:
     assert seen == ["late"]
 
 
-def test_partitions_and_isolation(network: Network) -> None:
-    """Cut every way between groups, or around one party."""
+def test_a_partition_separates_groups_and_isolation_cuts_off_one_endpoint(network: Network) -> None:
     network.partition(("a",), ("b", "c"))
     assert network.connected("b", "c")
     assert not network.is_open("a", "b")
@@ -110,8 +111,8 @@ def test_partitions_and_isolation(network: Network) -> None:
         network.add_endpoint("a")
 
 
-def test_calls_end_once_in_an_answer_or_in_how_they_failed(network: Network) -> None:
-    """The port of nobody, a cut before and a cut after the request has left."""
+def test_each_call_ends_once_with_a_response_or_a_failure(network: Network) -> None:
+    """The failures are a closed port, a cut before the request, and a cut after it."""
     echo = Echo()
     answers: list[Any] = []
     assert network.listen("b", 1, echo)
@@ -142,8 +143,7 @@ def test_calls_end_once_in_an_answer_or_in_how_they_failed(network: Network) -> 
     assert echo.received == ["hello", "hello"]
 
 
-def test_disks_outlive_their_host() -> None:
-    """What lies at a path can be renamed, copied and deleted, and a power cut leaves it alone."""
+def test_files_can_be_renamed_copied_and_deleted_and_survive_a_power_cut() -> None:
     clock = Clock()
     network = Network(clock, Random(1))
     hosts = Hosts(clock, network, Random(1))

@@ -1,7 +1,7 @@
-"""What a controller relies on in etcd: data directories, restores, forced starts, full disks.
+"""The etcd behaviour that the controller relies on: data, restores, forced starts and quotas.
 
-Held to the real etcd of both lines and to the simulated one: whoever changes the simulated etcd
-must keep these true on the real one; whoever learns a new fact about it adds it here first.
+These tests run against real etcd 3.4 and 3.5 and against the simulation, and must pass on all.  Add
+a new fact about etcd here before you change the simulation.
 """
 
 from __future__ import annotations
@@ -23,8 +23,7 @@ from tests.simulation.simulated.etcd.contract import (
 )
 
 
-def test_the_ids_hang_on_urls_and_token(cluster: Cluster) -> None:
-    """The same member under another token has another id, in another cluster."""
+def test_a_new_token_changes_the_ids_only_if_the_member_has_no_data(cluster: Cluster) -> None:
     cluster.start(0, [0], token="one")
     until(cluster, lambda: serves(cluster, 0))
     one = health(cluster, 0)
@@ -41,8 +40,10 @@ def test_the_ids_hang_on_urls_and_token(cluster: Cluster) -> None:
     assert two.cluster_id != one.cluster_id
 
 
-def test_starts_that_are_refused(cluster: Cluster) -> None:
-    """A directory decides who a member is; without one, the others' list does."""
+def test_a_member_without_data_cannot_join_absent_peers_or_rejoin_its_cluster(
+    cluster: Cluster,
+) -> None:
+    """The data directory determines a member's identity.  Without one, the peers' list does."""
     cluster.start(0, [0, 1], state="existing")
     assert ends(cluster, 0) == 1
     assert cluster.logged(0, "cannot fetch cluster info from peer urls")
@@ -56,7 +57,7 @@ def test_starts_that_are_refused(cluster: Cluster) -> None:
     cluster.start(follower, range(3))
     assert ends(cluster, follower) == 1
     assert cluster.logged(follower, "has already been bootstrapped")
-    # With "existing" it gets its old id, and the leader's word of what it once acknowledged.
+    # With "existing" it gets its old ID, and the leader expects the entries it once acknowledged.
     cluster.wipe(follower)
     cluster.start(follower, range(3), state="existing")
     assert ends(cluster, follower) == 2
@@ -64,7 +65,7 @@ def test_starts_that_are_refused(cluster: Cluster) -> None:
 
 
 def test_a_restore_under_a_new_token_is_another_cluster(cluster: Cluster) -> None:
-    """One member, another cluster id, the same data; nobody of the old one can join it."""
+    """The new cluster has one member and the same data, and no old member can join it."""
     bootstrap(cluster, 3)
     assert cluster.put(0, "a") == 2
     assert cluster.put(0, "b") == 3
@@ -85,7 +86,7 @@ def test_a_restore_under_a_new_token_is_another_cluster(cluster: Cluster) -> Non
     assert [member.name for member in listed(cluster.members(0, linearizable=True))] == ["m0"]
     assert cluster.get(0, "b", serializable=False) == 3
     assert cluster.put(0, "c") == 4
-    # An old member that comes back finds nobody of its own cluster.
+    # An old member that returns finds no peer of its own cluster.
     cluster.start(1, range(3))
     until(cluster, lambda: silent(cluster, 1))
     assert silent(cluster, 1)
@@ -96,17 +97,17 @@ def test_a_restore_under_a_new_token_is_another_cluster(cluster: Cluster) -> Non
     assert isinstance(learner, ListedMember)
     cluster.wipe(2)
     cluster.start(2, [0, 2], state="existing")
-    # It joins by a snapshot, that may hold its own publication: then it takes part at once, and
-    # answers its clients only once it has published itself again, after a request time-out.
+    # The learner joins through a snapshot, which may already hold its published attributes.  It
+    # then takes part in raft at once, but serves clients only after a request timeout makes it
+    # publish again.
     until(cluster, lambda: cluster.promote(0, learner.id) is None)
     until(cluster, lambda: cluster.progress(0) is None)
     names = [member.name for member in listed(cluster.members(0, linearizable=True))]
     assert sorted(names) == ["m0", "m2"]
 
 
-def test_a_snapshot_can_be_restored_by_a_member_that_never_was(cluster: Cluster) -> None:
-    """Under another name, at another address; revisions go on above all that were ever seen, where
-    the tool can raise them."""
+def test_a_snapshot_can_be_restored_under_a_new_name_and_address(cluster: Cluster) -> None:
+    """Revisions continue above all earlier ones, if this version's tool can raise them."""
     bootstrap(cluster, 3)
     assert cluster.put(0, "a") == 2
     assert cluster.put(0, "b") == 3
@@ -131,7 +132,7 @@ def test_a_snapshot_can_be_restored_by_a_member_that_never_was(cluster: Cluster)
 
 
 def test_force_new_cluster_keeps_the_cluster_id(cluster: Cluster) -> None:
-    """One member, the same ids, and the others are removed for ever."""
+    """The forced member keeps its own ID too, and the others are removed permanently."""
     bootstrap(cluster, 3)
     for number in range(40):
         assert cluster.put(0, f"k{number}") == number + 2
@@ -153,9 +154,11 @@ def test_force_new_cluster_keeps_the_cluster_id(cluster: Cluster) -> None:
     assert cluster.logged(0, "the member has been permanently removed from the cluster")
 
 
-def test_force_new_cluster_drops_what_it_does_not_know_to_be_committed(cluster: Cluster) -> None:
-    """The commit index gets to disk with the next entry only: kill -9 right after a write that was
-    acknowledged, and a follower's forced start lacks it."""
+def test_force_new_cluster_may_drop_the_last_acknowledged_write(cluster: Cluster) -> None:
+    """The commit index reaches the disk only with the next entry.
+
+    So a follower that gets SIGKILL right after a write may not know that the write is committed.
+    """
     bootstrap(cluster, 3)
     follower = (leader_of(cluster, range(3)) + 1) % 3
     cluster.wait(0.3)
@@ -171,12 +174,14 @@ def test_force_new_cluster_drops_what_it_does_not_know_to_be_committed(cluster: 
     assert cluster.get(follower, "k39", serializable=False) == (41 if revision == 41 else 0)
 
 
-def test_no_space(cluster: Cluster) -> None:
-    """Writes are refused, progress and reads are not, and Status says why."""
+def test_an_exceeded_quota_rejects_writes_but_not_reads_or_progress_probes(
+    cluster: Cluster,
+) -> None:
+    """Status reports the NOSPACE alarm."""
     cluster.start(0, [0], quota=1024 * 1024)
     until(cluster, lambda: serves(cluster, 0))
     assert cluster.put(0, "k0", 300_000) == 2
-    # How large it is a member knows as of its last commit to disk: the quota may be overrun before.
+    # A member knows its size only as of its last commit to disk, so it may overrun the quota.
     answers: list[int | GatewayError] = []
 
     def refused() -> bool:

@@ -1,7 +1,7 @@
-"""What a controller relies on in etcd: the member list and its changes.
+"""The etcd behaviour that the controller relies on: the member list and its changes.
 
-Held to the real etcd of both lines and to the simulated one: whoever changes the simulated etcd
-must keep these true on the real one; whoever learns a new fact about it adds it here first.
+These tests run against real etcd 3.4 and 3.5 and against the simulation, and must pass on all.  Add
+a new fact about etcd here before you change the simulation.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ from tests.simulation.simulated.etcd.contract import (
 
 
 def test_a_learner_joins_and_is_promoted(cluster: Cluster) -> None:
-    """One at a time, not before it has caught up, and it refuses nearly every call."""
+    """etcd allows one learner, and promotes it only after it has caught up.
+
+    A learner rejects nearly every call.
+    """
     bootstrap(cluster, 1)
     for number in range(20):
         assert cluster.put(0, f"k{number}") == number + 2
@@ -63,8 +66,8 @@ def test_a_learner_joins_and_is_promoted(cluster: Cluster) -> None:
     assert names == {"m0": False, "m1": False}
 
 
-def test_a_learner_goes_on_naming_a_dead_leader(cluster: Cluster) -> None:
-    """It never campaigns, so it never finds out: a learner's word on the leader proves nothing."""
+def test_a_learner_keeps_reporting_a_dead_leader(cluster: Cluster) -> None:
+    """A learner never campaigns, so it never notices.  The leader it reports proves nothing."""
     bootstrap(cluster, 1)
     learner = cluster.add(0, 1)
     assert isinstance(learner, ListedMember)
@@ -79,7 +82,7 @@ NOT_FOUND = Outcome.REFUSED, "etcdserver: member not found"
 
 
 def forget(cluster: Cluster, asked: int, member: str) -> None:
-    """Have a member removed.  On a busy machine an election swallows a proposal now and then."""
+    """Remove `member` through member `asked`, with retries: an election may drop the proposal."""
 
     def gone() -> bool:
         answer = cluster.remove(asked, member)
@@ -101,8 +104,7 @@ def add_learner(cluster: Cluster, asked: int, number: int) -> None:
     until(cluster, added)
 
 
-def test_changes_of_the_list(cluster: Cluster) -> None:
-    """Adds and removals look at who is connected; removed members end and never come back."""
+def test_changes_need_connected_voters_and_removed_members_cannot_return(cluster: Cluster) -> None:
     began = time.monotonic()
     bootstrap(cluster, 5)
     unhealthy = Outcome.REFUSED, "etcdserver: unhealthy cluster"
@@ -114,7 +116,7 @@ def test_changes_of_the_list(cluster: Cluster) -> None:
     cluster.wait(HEALTHY_AFTER)
     assert error(cluster.remove(0, "00000000000000ff")) == NOT_FOUND
     taken = Outcome.REFUSED, "etcdserver: Peer URLs already exists"
-    # On a busy machine an election swallows a proposal now and then: asked again.
+    # Retry, because on a busy machine an election sometimes drops a proposal.
     until(cluster, lambda: error(cluster.add(0, 1)) == taken)
     leader = leader_of(cluster, range(5))
     dead, removed, dead_too, last = ((leader + n) % 5 for n in range(1, 5))
@@ -131,7 +133,7 @@ def test_changes_of_the_list(cluster: Cluster) -> None:
         forget(cluster, leader, answer.id)
     forget(cluster, leader, ids[dead])
 
-    # One of four is removed while it runs, and ends.
+    # One of four is removed while it runs, and exits.
     forget(cluster, leader, ids[removed])
     assert ends(cluster, removed) == 0
     assert cluster.logged(removed, "the member has been permanently removed from the cluster")
@@ -143,7 +145,7 @@ def test_changes_of_the_list(cluster: Cluster) -> None:
     assert ends(cluster, removed) == 1
     assert cluster.logged(removed, "member count is unequal")
 
-    # One of three is dead: no version adds, for of the four to come three must be connected.
+    # One of three is dead: no version adds, because three of the four would have to be connected.
     cluster.kill(dead_too)
     cluster.wait(NOTICED_AFTER)
     assert error(cluster.add(leader, 6)) == unhealthy
@@ -159,8 +161,11 @@ def test_changes_of_the_list(cluster: Cluster) -> None:
 
 
 def test_the_last_voter_may_forget_a_removal(cluster: Cluster) -> None:
-    """Of two, one is removed, and the other is killed -9: the commit index gets to disk with the
-    next entry only, so without one it waits for the removed member for ever."""
+    """One of two members is removed, and the other gets SIGKILL.
+
+    The commit index reaches the disk only with the next entry.  Without one, the restarted member
+    waits for the removed member for ever.
+    """
     bootstrap(cluster, 2)
     cluster.wait(HEALTHY_AFTER)
     last = leader_of(cluster, range(2))

@@ -1,7 +1,7 @@
-"""What a controller relies on in etcd: leaders, quorum, and what is answered without.
+"""The etcd behaviour that the controller relies on: leaders, quorum and quorum loss.
 
-Held to the real etcd of both lines and to the simulated one: whoever changes the simulated etcd
-must keep these true on the real one; whoever learns a new fact about it adds it here first.
+These tests run against real etcd 3.4 and 3.5 and against the simulation, and must pass on all.  Add
+a new fact about etcd here before you change the simulation.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.simulation.simulated.etcd.contract import (
 
 
 def test_a_new_cluster_of_one_serves(cluster: Cluster) -> None:
-    """Status, writes, and a progress probe that leaves the revision alone."""
+    """Status and writes work, and a progress probe does not change the revision."""
     bootstrap(cluster, 1)
     # The cluster's version is agreed on through raft, too, a moment after the first leader.
     until(cluster, lambda: settled(cluster, 0))
@@ -44,8 +44,7 @@ def test_a_new_cluster_of_one_serves(cluster: Cluster) -> None:
     assert cluster.get(0, "nothing", serializable=True) == 0
 
 
-def test_the_loss_of_a_leader(cluster: Cluster) -> None:
-    """The others elect another one, in a higher term; the old one catches up."""
+def test_a_killed_leader_is_replaced_and_catches_up_after_a_restart(cluster: Cluster) -> None:
     bootstrap(cluster, 3)
     old = leader_of(cluster, range(3))
     term = health(cluster, old).term
@@ -62,8 +61,8 @@ def test_the_loss_of_a_leader(cluster: Cluster) -> None:
     until(cluster, lambda: cluster.get(old, "b", serializable=True) == revision)
 
 
-def test_the_loss_of_a_majority(cluster: Cluster) -> None:
-    """Who was up when quorum went answers what needs none; who is restarted answers nothing."""
+def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) -> None:
+    """A member that is restarted without a quorum does not respond at all."""
     bootstrap(cluster, 3)
     for number in range(3):
         assert isinstance(cluster.put(number, f"k{number}"), int)
@@ -99,7 +98,7 @@ def test_the_loss_of_a_majority(cluster: Cluster) -> None:
 
 
 def test_a_paused_leader_is_replaced_and_follows(cluster: Cluster) -> None:
-    """SIGSTOP looks like a partition; resumed, it learns of the new leader."""
+    """SIGSTOP looks like a partition.  After SIGCONT the old leader learns of the new one."""
     bootstrap(cluster, 3)
     old = leader_of(cluster, range(3))
     other = (old + 1) % 3
@@ -113,8 +112,8 @@ def test_a_paused_leader_is_replaced_and_follows(cluster: Cluster) -> None:
     until(cluster, lambda: cluster.get(old, "a", serializable=True) == revision)
 
 
-def test_leadership_is_handed_over(cluster: Cluster) -> None:
-    """By the leader's word only, to a voter, and by a leader that is told to end."""
+def test_the_leader_transfers_its_leadership_on_request_and_on_sigterm(cluster: Cluster) -> None:
+    """Only the leader accepts the request, and only for a voter."""
     bootstrap(cluster, 3)
     old = leader_of(cluster, range(3))
     new = (old + 1) % 3
@@ -130,9 +129,11 @@ def test_leadership_is_handed_over(cluster: Cluster) -> None:
     until(cluster, lambda: health(cluster, old).leader not in ("", new_id))
 
 
-def test_an_etcd_with_users_refuses_all_others(cluster: Cluster) -> None:
-    """It still tells them how it is.  Who reads is looked at only after a quorum has agreed on what
-    is read, so that is refused by none that has lost it."""
+def test_authentication_rejects_anonymous_requests_except_status(cluster: Cluster) -> None:
+    """A linearizable read is authorized only after a quorum has confirmed it.
+
+    So without a quorum it times out instead of being rejected.
+    """
     bootstrap(cluster, 3)
     cluster.switch_users(0, True)
     nobody = Outcome.REFUSED, "etcdserver: user name is empty"

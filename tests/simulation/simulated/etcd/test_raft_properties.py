@@ -23,7 +23,7 @@ SCHEDULES = int(os.environ.get("ETCD_MESOS_RAFT_SCHEDULES", "200"))
 
 
 @pytest.mark.parametrize("batch", range(10))
-def test_raft_keeps_its_promises(batch: int) -> None:
+def test_random_schedules_keep_rafts_safety_properties(batch: int) -> None:
     """Election safety, log matching, leader completeness, state machine safety, and no
     acknowledged write is lost, whatever is killed, paused, cut, stalled or reconfigured."""
     for seed in range(batch, SCHEDULES, 10):
@@ -34,13 +34,14 @@ def test_raft_keeps_its_promises(batch: int) -> None:
             raise
 
 
-def test_promises_are_durable_before_they_are_made(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever hears of a vote or of an entry's acceptance finds it on the sender's disk."""
+def test_votes_and_entries_are_on_disk_before_they_are_acknowledged(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     world: World
     counted = {"votes": 0, "appends": 0}
 
     def directory_of(one: int) -> DataDirectory:
-        # Not through its process: that may be starting again and not know yet who it is.
+        # Search the disks, because a restarting process may not know its member ID yet.
         for host in world.hosts.all():
             directory = host.disk.read("/data")
             if isinstance(directory, DataDirectory) and directory.member_id == one:
@@ -72,8 +73,7 @@ def test_promises_are_durable_before_they_are_made(monkeypatch: pytest.MonkeyPat
     assert counted["appends"] > 1000
 
 
-def test_schedules_do_something() -> None:
-    """The generator is sane: elections, changes of the list and acknowledged writes abound."""
+def test_schedules_produce_many_elections_membership_changes_and_writes() -> None:
     elections = changes = acknowledged = 0
     for seed in range(20):
         schedule = Schedule(seed)
@@ -87,8 +87,7 @@ def test_schedules_do_something() -> None:
     assert acknowledged > 300
 
 
-def test_one_seed_gives_one_trace() -> None:
-    """Two runs of a seed are the same run."""
+def test_the_same_seed_gives_the_same_trace() -> None:
     traces = []
     for _ in range(2):
         schedule = Schedule(4)
@@ -98,8 +97,7 @@ def test_one_seed_gives_one_trace() -> None:
     assert any("leader" in line for line in traces[0])
 
 
-def test_the_trace_does_not_hang_on_hash_seeds() -> None:
-    """One seed, one trace, in processes with different PYTHONHASHSEED."""
+def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
     program = (
         "from tests.simulation.simulated.etcd.schedules import Schedule\n"
         "for seed in range(8):\n"

@@ -1,6 +1,6 @@
-"""What the simulated etcd does beyond the contract: unknown outcomes, slow disks, lost clusters.
+"""Tests of the simulated etcd beyond the contract: unknown outcomes, slow disks, lost clusters.
 
-Things that can't be brought about, or not at will, with the real one.
+These situations cannot be produced reliably with a real etcd.
 """
 
 from __future__ import annotations
@@ -38,8 +38,7 @@ def leader_and_followers(world: World) -> tuple[int, list[int]]:
     return number, others
 
 
-def test_a_write_whose_reply_is_lost_was_carried_out() -> None:
-    """UNKNOWN, and the key is there."""
+def test_a_write_whose_reply_is_lost_is_applied_with_an_unknown_outcome() -> None:
     world = World()
     world.bootstrap(3)
     world.network.fate = lambda message, *_: None if message is Message.REPLY else 0.0
@@ -50,8 +49,7 @@ def test_a_write_whose_reply_is_lost_was_carried_out() -> None:
     assert world.ask(world.client.get, url(1), "a") == 2
 
 
-def test_a_write_whose_request_is_lost_was_not() -> None:
-    """The same outcome, and the key is not there."""
+def test_a_write_whose_request_is_lost_is_dropped_with_an_unknown_outcome() -> None:
     world = World()
     world.bootstrap(3)
     world.network.fate = lambda message, *_: None if message is Message.REQUEST else 0.0
@@ -63,7 +61,7 @@ def test_a_write_whose_request_is_lost_was_not() -> None:
 
 
 def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
-    """The client has long given up; the entry was in the leader's log."""
+    """The client has timed out, but the entry is still in the leader's log."""
     world = World()
     world.bootstrap(3)
     leader, others = leader_and_followers(world)
@@ -81,8 +79,7 @@ def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
     assert world.ask(world.client.get, url(others[0]), "late") == 2
 
 
-def test_outcomes_of_a_connection() -> None:
-    """Nobody there, no way there, and silence after the request has left are told apart."""
+def test_refused_unreachable_and_unanswered_calls_have_different_errors() -> None:
     world = World()
     process = world.bootstrap(1)[0]
     client = world.client
@@ -109,8 +106,8 @@ def test_outcomes_of_a_connection() -> None:
     assert outcome() == (Outcome.UNREACHABLE, "no connection within 2 s")
 
 
-def test_two_changes_at_once_are_one_change() -> None:
-    """The second becomes an empty entry, and whoever asked for it never hears of it."""
+def test_only_the_first_of_two_concurrent_membership_changes_is_applied() -> None:
+    """The second becomes an empty entry, and its client gets no response."""
     world = World()
     world.bootstrap(3)
     world.run(6.0)
@@ -126,7 +123,10 @@ def test_two_changes_at_once_are_one_change() -> None:
 
 
 def test_a_leader_whose_disk_stalls_is_replaced() -> None:
-    """The loop that writes also sends heartbeats; afterwards it follows."""
+    """The loop that writes also sends the heartbeats.
+
+    After the stall, the member is a follower.
+    """
     world = World()
     world.bootstrap(3)
     leader, others = leader_and_followers(world)
@@ -140,7 +140,7 @@ def test_a_leader_whose_disk_stalls_is_replaced() -> None:
     assert isinstance(world.ask(world.client.put, url(leader), "b"), int)
 
 
-def test_an_idle_disk_that_stalls_disturbs_nobody() -> None:
+def test_an_idle_leader_whose_disk_stalls_stays_the_leader() -> None:
     """Nothing is written, so nothing waits."""
     world = World()
     world.bootstrap(3)
@@ -151,7 +151,7 @@ def test_an_idle_disk_that_stalls_disturbs_nobody() -> None:
 
 
 def test_without_pre_vote_a_returning_member_deposes_the_leader() -> None:
-    """3.4's default: it comes back with a higher term.  With pre-vote it does not."""
+    """The member returns with a higher term.  etcd 3.4 has no pre-vote by default."""
     for pre_vote, deposed in ((False, True), (True, False)):
         world = World()
         world.bootstrap(3, pre_vote=pre_vote)
@@ -166,8 +166,7 @@ def test_without_pre_vote_a_returning_member_deposes_the_leader() -> None:
         assert (now.raft.term > term) is deposed
 
 
-def test_a_partitioned_removed_member_runs_until_it_hears_of_it() -> None:
-    """It was not told; on its return it is, and ends with status 0."""
+def test_a_member_removed_during_a_partition_exits_only_after_it_heals() -> None:
     world = World()
     world.bootstrap(3)
     world.run(6.0)
@@ -185,8 +184,8 @@ def test_a_partitioned_removed_member_runs_until_it_hears_of_it() -> None:
     assert "permanently removed" in gone.log[-1]
 
 
-def test_a_wrong_restart_makes_a_second_cluster() -> None:
-    """An empty directory, "new" and another token: nothing in etcd prevents it."""
+def test_an_empty_member_with_another_token_starts_a_second_cluster() -> None:
+    """Nothing in etcd prevents this."""
     world = World()
     world.bootstrap(1)
     other = world.start(5, [5], token="another")
@@ -197,8 +196,8 @@ def test_a_wrong_restart_makes_a_second_cluster() -> None:
     assert health.cluster_id != world.ask(world.client.status, url(0)).cluster_id
 
 
-def test_the_directory_of_another_member_makes_it_that_member() -> None:
-    """Whatever its name and ports: the write-ahead log decides (seen on the real one)."""
+def test_a_process_on_another_members_directory_takes_that_members_id() -> None:
+    """The write-ahead log decides, not the name or the ports, as observed with real etcd."""
     world = World()
     processes = world.bootstrap(3)
     _, others = leader_and_followers(world)
@@ -217,8 +216,7 @@ def test_the_directory_of_another_member_makes_it_that_member() -> None:
     assert not again.ready or not thief.running
 
 
-def test_two_processes_on_one_directory() -> None:
-    """The second waits for the lock and serves nobody; two on one port: the second ends."""
+def test_a_second_process_waits_for_a_locked_directory_and_exits_on_a_used_port() -> None:
     world = World()
     first = world.bootstrap(1)[0]
     options = EtcdOptions(
@@ -234,7 +232,8 @@ def test_two_processes_on_one_directory() -> None:
 
 
 def test_impossible_worlds_are_refused() -> None:
-    """A process on a host that is down, or at another host's address."""
+    """A process cannot run on a host that is down, use another host's address, or commit entries
+    that it lacks."""
     world = World()
     world.bootstrap(1)
     world.hosts["h0"].power_off()
@@ -250,8 +249,7 @@ def test_impossible_worlds_are_refused() -> None:
         world.etcd.check()
 
 
-def test_a_damaged_disk() -> None:
-    """Nothing starts from it, and its backend restores nothing."""
+def test_a_damaged_directory_can_be_neither_started_nor_restored() -> None:
     world = World()
     process = world.bootstrap(1)[0]
     process.kill()
@@ -277,7 +275,7 @@ def restored(snapshot: Snapshot, version: str = "3.5.30", **more: Any) -> DataDi
     )
 
 
-def test_revisions_are_bumped_where_the_version_can() -> None:
+def test_a_restore_bumps_revisions_only_if_the_version_supports_it() -> None:
     """3.4.23 does not know the flag."""
     world = World()
     world.bootstrap(1)
@@ -288,8 +286,10 @@ def test_revisions_are_bumped_where_the_version_can() -> None:
 
 
 def test_a_member_that_joins_by_snapshot_serves_late() -> None:
-    """Its own publication reached it inside the snapshot, so it publishes again after a request
-    time-out; meanwhile it is on the list by name and votes (7 s, seen on 3.4.23 and 3.5.30)."""
+    """Its published attributes arrive inside the snapshot, so it publishes again after a timeout.
+
+    Meanwhile it is listed by name and votes.  That took 7 s with real etcd 3.4.23 and 3.5.30.
+    """
     late = 0
     for seed in range(20):
         world = World(seed)
@@ -311,8 +311,7 @@ def test_a_member_that_joins_by_snapshot_serves_late() -> None:
     assert late > 5
 
 
-def test_a_leader_of_two_that_removes_the_other() -> None:
-    """Serves alone at once."""
+def test_a_leader_that_removes_its_only_peer_serves_alone_at_once() -> None:
     world = World()
     world.bootstrap(2)
     world.run(6.0)
@@ -322,10 +321,12 @@ def test_a_leader_of_two_that_removes_the_other() -> None:
     assert world.ask(world.client.prove_progress, url(leader)) is None
 
 
-def test_a_progress_probe_makes_a_removal_last() -> None:
-    """The commit index gets to disk with the next entry: the last voter of two, killed -9 right
-    after a removal, has forgotten it unless something else was committed (both seen on the real
-    one, 3.4.23 and 3.5.30)."""
+def test_a_progress_probe_makes_a_removal_durable() -> None:
+    """The commit index reaches the disk only with the next entry.
+
+    So if the last voter of two gets SIGKILL right after a removal, it forgets the removal unless
+    another entry was committed.  Both cases were observed with real etcd 3.4.23 and 3.5.30.
+    """
     for probed in (False, True):
         world = World()
         world.bootstrap(2)
@@ -341,8 +342,7 @@ def test_a_progress_probe_makes_a_removal_last() -> None:
         assert again.ready is probed
 
 
-def test_an_add_right_behind_a_kill_may_pass() -> None:
-    """The transport has not noticed yet; a moment later it has."""
+def test_an_add_is_accepted_until_the_leader_notices_a_killed_member() -> None:
     for pause, passes in ((0.0, True), (0.1, False)):
         world = World()
         world.bootstrap(3)
@@ -354,8 +354,7 @@ def test_an_add_right_behind_a_kill_may_pass() -> None:
         assert isinstance(answer, ListedMember) is passes
 
 
-def test_arguments_are_read_as_the_executor_writes_them() -> None:
-    """And a flag that the simulation does not know is an error, not ignored."""
+def test_the_executors_flags_are_parsed_and_unknown_flags_are_rejected() -> None:
     arguments = [
         "--name=etcd-1",
         "--data-dir=/sandbox/data",
@@ -383,8 +382,7 @@ def test_arguments_are_read_as_the_executor_writes_them() -> None:
         EtcdOptions.from_arguments([*arguments, "--unheard-of=1"])
 
 
-def test_an_idle_cluster_costs_nothing() -> None:
-    """A healthy cluster of three has nothing to do for a year."""
+def test_an_idle_cluster_schedules_no_events() -> None:
     world = World()
     world.bootstrap(3)
     world.run(10.0)

@@ -4,7 +4,7 @@ from etcdmesos.errors import StoreError
 
 
 class Immediate:
-    """An ordinary RecordStore, which answers in no virtual time, as a Store."""
+    """Adapts a RecordStore to the callback interface of a Store.  Calls take no virtual time."""
 
     def __init__(self, store):
         self._store = store

@@ -1,4 +1,4 @@
-"""Several controllers on one simulated Mesos, as far as their members' launch; nothing runs."""
+"""Several schedulers that share one simulated Mesos.  They launch members, but no etcd runs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Gang = CoreHost[Model, Record]
 
 
 class Idle:
-    """An executor that never says anything."""
+    """An executor that never sends a message."""
 
     def __init__(self, container: Container) -> None:
         self.running = True
@@ -42,15 +42,15 @@ class Sharing:
     """One master, agents with room for a member of every cluster, and a scheduler for each."""
 
     def __init__(self, seed: int, sizes: Sequence[int], agents: int, apart: float) -> None:
-        """The schedulers start within `apart` seconds."""
+        """Start one scheduler for each of `sizes`, at random times within `apart` seconds."""
         self.random = Random(seed)
         self.clock = Clock()
         self.network = Network(self.clock, self.random)
         hosts = Hosts(self.clock, self.network, self.random)
         for number in range(agents):
             hosts.add(f"agent-{number}")
-        room = float(len(sizes) + 1)
-        spec = AgentSpec(cpus=room, memory=room * 2048, disk=room * 4096)
+        slots = float(len(sizes) + 1)
+        spec = AgentSpec(cpus=slots, memory=slots * 2048, disk=slots * 4096)
         options = MesosOptions(agents=(spec,) * agents)
         self.mesos = SimulatedMesos(
             self.clock, self.network, hosts.all(), self.random, Idle, options
@@ -58,46 +58,50 @@ class Sharing:
         self.mesos.start()
         self.run(1.0)
         self.held_longest = 0.0
-        self.gangs: list[Gang] = []
+        self.schedulers: list[Gang] = []
         for size in sizes:
             self.clock.call_after(self.random.uniform(0.0, apart), self.start, size)
         self.run(apart)
 
     def start(self, size: int) -> Gang:
-        """Another cluster begins."""
-        name = f"c{len(self.gangs)}"
+        """Start and return the scheduler of another cluster with `size` members."""
+        name = f"c{len(self.schedulers)}"
         settings = Settings(
             cluster_name=name,
             framework_name=name,
             cluster_size=size,
             artifacts=Artifacts(executor_uri="http://s/e", etcd_uri="http://s/b", etcd_sha256="0"),
         )
-        gang: Gang = CoreHost(
+        scheduler: Gang = CoreHost(
             self.clock,
             CONTROLLER.step,
             CONTROLLER.start(settings),
             Immediate(MemoryStore(MemoryBackend())),
         )
         self.network.add_endpoint(name)
-        gang.attach(self.mesos.scheduler_port(name, gang.post, FrameworkInfo(name=name)))
-        gang.start(TimerFired())
-        self.gangs.append(gang)
-        return gang
+        scheduler.attach(self.mesos.scheduler_port(name, scheduler.post, FrameworkInfo(name=name)))
+        scheduler.start(TimerFired())
+        self.schedulers.append(scheduler)
+        return scheduler
 
     def run(self, seconds: float) -> None:
         self.clock.run_until(self.clock.now + seconds)
 
-    def run_until_placed(self, within: float, gangs: Sequence[Gang] | None = None) -> bool:
-        """Whether all of `gangs`, or simply all, launched their members in time."""
-        waiting = self.gangs if gangs is None else gangs
+    def run_until_placed(self, within: float, schedulers: Sequence[Gang] | None = None) -> bool:
+        """Run until `schedulers` (by default all) have launched their members.
+
+        Return whether they did so in `within` seconds.
+        """
+        waiting = self.schedulers if schedulers is None else schedulers
         return self.clock.run_while(lambda: not self._placed(waiting), self.clock.now + within)
 
-    def _placed(self, gangs: Sequence[Gang]) -> bool:
-        for gang in self.gangs:
-            for held in gang.model.offers.values():
-                self.held_longest = max(self.held_longest, gang.now - held.since)
-        return all(gang.model.counters.launched for gang in gangs)
+    def _placed(self, schedulers: Sequence[Gang]) -> bool:
+        """Return whether all `schedulers` have launched, and track how long offers are held."""
+        for scheduler in self.schedulers:
+            for offer in scheduler.model.offers.values():
+                self.held_longest = max(self.held_longest, scheduler.now - offer.since)
+        return all(scheduler.model.counters.launched for scheduler in schedulers)
 
     def why(self) -> list[str]:
-        """What each waits for."""
-        return [why(gang.model, gang.now) for gang in self.gangs]
+        """Return each scheduler's wait reason."""
+        return [why(scheduler.model, scheduler.now) for scheduler in self.schedulers]

@@ -1,4 +1,4 @@
-"""Whatever is done to the simulated Mesos, it could exist, and one seed gives one world."""
+"""No sequence of faults puts the simulated Mesos into an impossible state."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PAUSES = (0.05, 1.0, 5.0, 20.0)
 
 
 class Trouble:
-    """Everything that can be done to Mesos, at random."""
+    """Injects random faults into a simulated Mesos."""
 
     def __init__(self, world: Together, seed: int) -> None:
         self.world = world
@@ -44,7 +44,7 @@ class Trouble:
             lambda: network.cut(*self.random.sample(network.endpoints, 2), one_way=True),
             lambda: network.isolate(self.random.choice(network.endpoints)),
             network.heal_all,
-            self._bad_lines,
+            self._make_network_lossy,
             lambda: world.scheduler.pause(),
             lambda: world.scheduler.resume(),
             self._new_scheduler,
@@ -63,7 +63,7 @@ class Trouble:
         if not self.world.hosts[agent].up:
             self.world.mesos.mark_agent_gone(agent)
 
-    def _bad_lines(self) -> None:
+    def _make_network_lossy(self) -> None:
         draw = self.random.random
         self.world.network.fate = lambda _message, _source, _target: (
             None if draw() < 0.01 else 3.0 * draw() if draw() < 0.02 else 0.0
@@ -74,7 +74,7 @@ class Trouble:
         self.world.start_scheduler()
 
     def go(self) -> None:
-        """One of them, and a while."""
+        """Inject one random fault, and advance the time."""
         self.random.choice(self.faults)()
         self.world.run(self.random.choice(PAUSES))
 
@@ -106,13 +106,13 @@ def test_any_sequence_of_faults_leaves_a_mesos_that_could_exist(seed: int) -> No
 
 
 def whole(world: Together) -> bool:
-    """All agents are registered, and the scheduler is subscribed."""
+    """Return whether all agents are registered and the scheduler is subscribed."""
     mesos = world.mesos
     registered = [agent for agent in mesos.master.records.agents.values() if agent.connected]
     return len(registered) == len(mesos.agents) and world.scheduler.model.mesos.subscribed
 
 
-def test_operators_do_not_lie() -> None:
+def test_an_agent_that_has_power_cannot_be_marked_gone() -> None:
     world = Together(1)
     world.run(5.0)
     with pytest.raises(ImpossibleWorld, match="has power"):

@@ -1,4 +1,4 @@
-"""Many clusters begin on one Mesos, whose allocator hands out whole agents."""
+"""Many clusters bootstrap on one Mesos, whose allocator offers whole agents."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from tests.simulation.simulated.mesos.sharing import Sharing
 
 WITHIN = 120.0
-"""Seconds of virtual time in which all have their places."""
+"""Seconds of virtual time within which all clusters must launch their members."""
 MOMENT = 1.0
-"""No offer is in hand for longer, unless it is used."""
+"""The longest time for which a scheduler may hold an unused offer."""
 
 
 @given(
@@ -19,18 +19,17 @@ MOMENT = 1.0
     agents=st.integers(5, 9),
     together=st.booleans(),
 )
-def test_every_gang_finds_its_places(
+def test_all_clusters_are_placed_if_there_is_room_for_all(
     seed: int, sizes: list[int], agents: int, together: bool
 ) -> None:
-    """Whatever their sizes, and whenever they begin: where there is room for all, all come up."""
     world = Sharing(seed, sizes, agents, apart=0.0 if together else 2.0)
     assert world.run_until_placed(WITHIN), world.why()
     assert world.held_longest < MOMENT
 
 
 @given(seed=st.integers(0, 10**6), gangs=st.integers(1, 6))
-def test_who_finds_no_room_is_in_nobodys_way(seed: int, gangs: int) -> None:
-    """Gangs that lack an agent go on asking for ever; one that does not gets its places."""
+def test_clusters_that_do_not_fit_do_not_block_one_that_fits(seed: int, gangs: int) -> None:
+    """The clusters that lack an agent keep asking for offers for ever."""
     world = Sharing(seed, [4] * gangs, agents=3, apart=0.5)
     world.run(30.0)
     late = world.start(3)

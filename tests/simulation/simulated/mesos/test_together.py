@@ -1,4 +1,4 @@
-"""The real controller and executors live through a bootstrap and small mishaps in virtual time."""
+"""The real controller and executors survive a bootstrap and small failures in virtual time."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.simulation.simulated.mesos.together import Together
 
 
 def healthy(seed: int) -> Together:
-    """A world whose cluster has become healthy."""
+    """Return a world whose cluster has become healthy."""
     world = Together(seed)
     assert world.until("healthy", within=60.0), world.phase
     return world
@@ -36,13 +36,13 @@ def test_an_etcd_that_was_killed_is_started_again_in_place() -> None:
     assert [m.tasks[0].id for m in world.scheduler.model.record.members].count(task) == 1
 
 
-def test_an_executor_that_was_killed_takes_its_etcd_along_and_leaves_its_data() -> None:
+def test_killing_an_executor_stops_its_etcd_and_keeps_its_data() -> None:
     world = healthy(2)
     member = world.scheduler.model.record.members[0]
     executor = world.mesos.executor(member.tasks[0].id)
     assert executor is not None
     assert world.mesos.kill_executor(member.tasks[0].id)
-    world.run(0.2)  # soon it goes on from that data
+    world.run(0.2)  # the member soon restarts with that data
     assert len(world.etcd.processes) == 2
     assert world.phase == "degraded"
     agent = next(
@@ -55,7 +55,7 @@ def test_an_executor_that_was_killed_takes_its_etcd_along_and_leaves_its_data() 
     assert agent.host.disk.read(f"{executor.sandbox}/data/{member.name}") is None
 
 
-def test_a_master_that_fails_over_costs_nothing() -> None:
+def test_the_cluster_is_healthy_again_after_a_master_failover() -> None:
     world = healthy(3)
     world.mesos.fail_over(down=5.0, agents_after=10.0)
     assert world.until("recovering", within=1.0)
@@ -73,7 +73,7 @@ def test_a_new_scheduler_takes_the_cluster_over() -> None:
     assert world.scheduler.model.record.epoch == 2
 
 
-def test_an_agent_daemon_that_is_restarted_costs_nothing() -> None:
+def test_the_cluster_is_healthy_after_all_agent_daemons_restart() -> None:
     world = healthy(5)
     for agent in world.mesos.agents:
         world.mesos.restart_agent(agent, down=1.0)

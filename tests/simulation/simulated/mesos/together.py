@@ -1,4 +1,4 @@
-"""The real controller on a simulated Mesos, etcd and executors: the smallest whole world."""
+"""The smallest complete world: the real controller with simulated Mesos, etcd and executors."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ CONTROLLER = Controller()
 
 
 class EtcdPort:
-    """The scheduler's two probes over the simulated network."""
+    """Sends the scheduler's member and progress probes over the simulated network."""
 
     carries_out: tuple[type, ...] = (ProbeMember, ProbeProgress)
 
@@ -65,7 +65,7 @@ class EtcdPort:
 
 
 class Together:
-    """One cluster's whole world."""
+    """One cluster with its scheduler, Mesos, hosts and network."""
 
     def __init__(self, seed: int, size: int = 3, agents: int = 5) -> None:
         self.random = Random(seed)
@@ -96,7 +96,7 @@ class Together:
         self.start_scheduler()
 
     def start_scheduler(self) -> None:
-        """A scheduler process on the record."""
+        """Start a new scheduler process, which loads the saved record."""
         self.scheduler: CoreHost[Model, Record] = CoreHost(
             self.clock,
             CONTROLLER.step,

@@ -1,4 +1,4 @@
-"""The simulated election says what the real one does: see tests/adapters/zookeeper."""
+"""The simulated election sends the same events as the real one: see tests/adapters/zookeeper."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PATH = "/election"
 
 
 class Stand:
-    """ZooKeeper, and contenders on machines of their own."""
+    """A simulated ZooKeeper, with each contender on its own machine."""
 
     def __init__(self) -> None:
         self.clock = Clock()
@@ -42,7 +42,7 @@ class Stand:
 
 
 class Contender:
-    """One scheduler's part; `heard` is what it was told since last asked."""
+    """One scheduler's side of the election."""
 
     def __init__(self, stand: Stand, channels: Channels, number: int) -> None:
         self.host = f"host-{number}"
@@ -56,19 +56,20 @@ class Contender:
         stand.run(0.5)
 
     def heard(self) -> list[type[Event]]:
+        """Return the types of the events received since the last call."""
         new, self._told = self._heard[self._told :], len(self._heard)
         return [type(event) for event in new]
 
 
 def two() -> tuple[Stand, Contender, Contender]:
-    """One that leads and one that stands by."""
+    """Return a ZooKeeper with an elected contender and a standby."""
     stand = Stand()
     first, second = stand.contender(), stand.contender()
     assert (first.heard(), second.heard()) == ([LeadershipGained], [LeaderSeen])
     return stand, first, second
 
 
-def test_one_holds_and_the_next_follows_when_it_ends_in_order() -> None:
+def test_the_standby_is_elected_as_soon_as_the_leader_closes_its_session() -> None:
     stand, first, second = two()
     stand.run(60.0)
     assert (first.heard(), second.heard()) == ([], [])
@@ -77,7 +78,7 @@ def test_one_holds_and_the_next_follows_when_it_ends_in_order() -> None:
     assert second.heard() == [LeadershipGained]
 
 
-def test_the_killed_is_followed_when_its_session_has_expired_and_not_before() -> None:
+def test_a_killed_leader_is_replaced_only_after_its_session_expires() -> None:
     stand, first, second = two()
     first.client.abandon()
     stand.run(SESSION - 1.0)
@@ -86,7 +87,7 @@ def test_the_killed_is_followed_when_its_session_has_expired_and_not_before() ->
     assert second.heard() == [LeadershipGained]
 
 
-def test_who_is_cut_off_is_suspended_and_loses_before_anybody_is_elected() -> None:
+def test_a_partitioned_leader_loses_leadership_before_the_standby_gains_it() -> None:
     stand, first, second = two()
     stand.network.cut(first.host, ADDRESS[0])
     lost_at = gained_at = None
@@ -105,7 +106,7 @@ def test_who_is_cut_off_is_suspended_and_loses_before_anybody_is_elected() -> No
     assert first.heard() == [LeaderSeen]
 
 
-def test_a_short_cut_only_suspends() -> None:
+def test_a_short_partition_only_suspends_the_leader() -> None:
     stand, first, second = two()
     stand.network.cut(first.host, ADDRESS[0])
     stand.run(SESSION * 0.6)
@@ -115,7 +116,7 @@ def test_a_short_cut_only_suspends() -> None:
     assert second.heard() == []
 
 
-def test_sessions_outlive_servers_that_are_away() -> None:
+def test_sessions_survive_a_short_outage_of_all_servers() -> None:
     stand, first, second = two()
     stand.service.stop_servers()
     stand.run(1.0)
@@ -125,7 +126,7 @@ def test_sessions_outlive_servers_that_are_away() -> None:
     assert second.heard() == []
 
 
-def test_who_stood_still_learns_of_it_by_its_own_clock() -> None:
+def test_a_frozen_leader_detects_its_expired_session_by_its_own_clock() -> None:
     stand, first, second = two()
     first.clock.stop()
     stand.run(60.0)
