@@ -1,4 +1,4 @@
-"""The format of segments, and what their names say can be restored."""
+"""The format of change log segments, and the restore windows that follow from their names."""
 
 import pytest
 from attrs import evolve
@@ -48,7 +48,7 @@ def segments(draw):
 
 
 @given(segments())
-def test_a_segment_and_its_name_come_back_as_they_were(segment):
+def test_a_segment_and_its_file_name_survive_a_round_trip(segment):
     assert Extent.from_file_name(segment.extent.file) == segment.extent
     assert decode(encode(segment), "c1", segment.extent) == segment
 
@@ -87,7 +87,7 @@ def test_a_segment_of_the_first_format_is_read():
     "file",
     [".1-2-3-4.seg.partial", "2-1-3-4.seg", "1-2-4-3.seg", "01-2-3-4.seg", f"1-2-3-{'9' * 15}.seg"],
 )
-def test_other_files_are_no_segments(file):
+def test_malformed_segment_file_names_are_ignored(file):
     assert Extent.from_file_name(file) is None
 
 
@@ -96,7 +96,7 @@ def extent(after, last):
 
 
 @given(st.lists(st.tuples(st.integers(1, 30), st.integers(0, 6))), st.integers(1, 30))
-def test_the_log_reaches_as_far_as_no_revision_is_missing(pieces, revision):
+def test_the_log_reaches_up_to_the_first_missing_revision(pieces, revision):
     extents = [extent(after, after + count) for after, count in pieces]
     held = {n for one in extents for n in range(one.after + 1, one.last + 1)}
     expected = revision

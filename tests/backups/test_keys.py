@@ -1,4 +1,4 @@
-"""Which keys are put back: by a comparison of two dictionaries, that holds all at once."""
+"""The comparison of a backup's keys with a cluster's, which decides which keys to restore."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def entries(of):
 
 
 @given(ENTRIES, ENTRIES)
-def test_each_key_is_looked_at_once_and_in_order(backup, cluster):
+def test_each_key_is_compared_once_and_in_order(backup, cluster):
     wanted = {one.key: one for one in entries(backup)}
     present = {one.key: one for one in entries(cluster)}
     found = list(differences(entries(backup), entries(cluster)))
@@ -38,7 +38,7 @@ def test_each_key_is_looked_at_once_and_in_order(backup, cluster):
     )
 
 
-def test_a_lease_that_the_key_still_has_is_kept():
+def test_a_leased_key_keeps_its_current_lease_unless_it_was_deleted():
     had = Entry(key=b"k", value=b"old", lease=7)
     living = Difference(
         in_backup=had, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)
@@ -48,7 +48,7 @@ def test_a_lease_that_the_key_still_has_is_kept():
     assert (gone.lease, gone.loses_lease) == (0, True)
 
 
-def test_a_lease_that_the_key_did_not_have_is_taken_off():
+def test_a_lease_that_the_key_lacked_in_the_backup_is_removed():
     present = Entry(key=b"k", value=b"same", lease=8, revision=3)
     assert not matches_backup(Entry(key=b"k", value=b"same"), present)
     assert matches_backup(Entry(key=b"k", value=b"same", lease=7), present)

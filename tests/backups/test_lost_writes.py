@@ -1,4 +1,4 @@
-"""Which writes of a former member a cluster lacks, and what becomes of that member's snapshot."""
+"""Finding the writes that only a former member has, and keeping that member's snapshot."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WRITES = st.lists(st.tuples(st.sampled_from([b"a", b"b", b"c"]), st.booleans()),
 
 
 def after(keys: dict[bytes, Entry], writes: list[Write], revision: int) -> dict[bytes, Entry]:
-    """As etcd applies them; every value is another one."""
+    """Return `keys` after etcd has applied `writes`.  Every put has a unique value."""
     keys = dict(keys)
     for number, (key, put) in enumerate(writes, revision + 1):
         before = keys.pop(key, None)
@@ -56,7 +56,7 @@ def leftover(age: float, number: int, revision: int) -> Manifest:
 
 
 def test_a_leftover_is_only_restored_by_name() -> None:
-    """Even if it has a higher revision than a reseeded cluster that no client has written to."""
+    """This holds even if its revision exceeds that of a reseeded cluster without new writes."""
     unwritten = evolve(manifest(50.0, revision=10**9), generation=2, unchanged_from=10)
     left = leftover(1.0, 1, 47)
     assert choose(catalogue(unwritten, left), Source(), OURS) == unwritten
@@ -66,6 +66,6 @@ def test_a_leftover_is_only_restored_by_name() -> None:
         choose(catalogue(left), Source(), OURS)
 
 
-def test_a_leftover_stays_for_a_day_and_the_best_one_with_its_generation() -> None:
+def test_leftover_backups_expire_after_a_day_except_the_highest_revision() -> None:
     best, young, old = leftover(9 * DAY, 1, 47), leftover(DAY - 1, 2, 40), leftover(DAY + 1, 3, 41)
     assert expired(catalogue(manifest(1.0), best, young, old), Keep(count=1), OURS) == (old.name,)

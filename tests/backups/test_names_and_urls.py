@@ -1,4 +1,4 @@
-"""What backups are called, what their manifests say, and where -backup-url leads."""
+"""Backup names, manifests, and the parsing of -backup-url."""
 
 from __future__ import annotations
 
@@ -29,27 +29,27 @@ MANIFEST = m.Manifest(
 )
 
 
-def test_a_name_tells_whose_and_when() -> None:
+def test_a_backup_name_contains_its_origin_and_time() -> None:
     assert manifest.origin_in(NAME) == manifest.origin_of("fw") != manifest.origin_of("other")
     assert taken_at(NAME) == 1795380300.0
     assert manifest.backup_name_of_file(NAME + ".db", ".db") == NAME
 
 
 @pytest.mark.parametrize("file", ["x.db", "a-b-g1-e1.db", f"../{NAME}.db", f"{NAME}.db.part", ""])
-def test_other_files_are_none_of_ours(file: str) -> None:
+def test_unrelated_files_are_not_taken_for_backups(file: str) -> None:
     assert manifest.backup_name_of_file(file, ".db") == ""
 
 
-def test_no_other_name_is_made() -> None:
+def test_a_backup_name_needs_a_valid_timestamp() -> None:
     with pytest.raises(ValueError, match="not the name of a backup"):
         manifest.make_backup_name("yesterday", manifest.origin_of("fw"), 1, 1)
 
 
-def test_a_manifest_comes_back_as_it_was() -> None:
+def test_a_manifest_survives_a_round_trip() -> None:
     assert m.decode(m.encode(MANIFEST), "demo", NAME) == MANIFEST
 
 
-def test_what_a_newer_version_adds_is_no_reason_to_refuse_a_manifest() -> None:
+def test_unknown_manifest_fields_are_ignored() -> None:
     stored = m.encode(MANIFEST).replace(b'"cluster"', b'"added": 1, "cluster"')
     assert m.decode(stored, "demo", NAME) == MANIFEST
 
@@ -66,7 +66,7 @@ def test_what_a_newer_version_adds_is_no_reason_to_refuse_a_manifest() -> None:
         m.encode(evolve(MANIFEST, taken_at=0.0)).replace(b'"taken_at": 0.0', b'"taken_at": NaN'),
     ],
 )
-def test_what_is_no_manifest_of_this_backup_is_refused(stored: bytes) -> None:
+def test_a_malformed_or_mismatched_manifest_is_refused(stored: bytes) -> None:
     with pytest.raises(m.BadManifest):
         m.decode(stored, "demo", NAME)
 
@@ -88,7 +88,7 @@ def test_what_is_no_manifest_of_this_backup_is_refused(stored: bytes) -> None:
         ("s3://bucket/100%2541+1", "bucket", "/100%41+1"),
     ],
 )
-def test_where_it_leads(text: str, host: str, path: str) -> None:
+def test_a_target_url_is_parsed_into_host_and_path(text: str, host: str, path: str) -> None:
     url = TargetUrl.parse(text)
     assert (url.host, url.path) == (host, path)
     assert TargetUrl.parse(str(url)) == url
@@ -113,13 +113,13 @@ def test_where_it_leads(text: str, host: str, path: str) -> None:
         "https://planted@h/x",
     ],
 )
-def test_where_nothing_leads(text: str) -> None:
+def test_an_invalid_target_url_is_refused_without_showing_secrets(text: str) -> None:
     with pytest.raises(BadUsage) as caught:
         TargetUrl.parse(text)
     assert "planted" not in str(caught.value)
 
 
-def test_credentials_that_do_not_fit_are_refused() -> None:
+def test_credentials_that_do_not_match_the_scheme_are_refused() -> None:
     for url, secrets in [
         ("s3://b", ("planted",)),
         ("s3://b", ("a:planted", "x")),
@@ -131,6 +131,6 @@ def test_credentials_that_do_not_fit_are_refused() -> None:
         assert "planted" not in str(caught.value)
 
 
-def test_no_secret_is_shown() -> None:
+def test_the_repr_of_access_hides_its_secrets() -> None:
     access = Access(url=TargetUrl.parse("s3://b"), secrets=("key:planted",))
     assert "planted" not in repr(access)

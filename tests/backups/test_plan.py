@@ -1,4 +1,4 @@
-"""Restore plans with several owners, second tries, missing files and a long past."""
+"""Restore plans with several owners, repeated restores, missing files and a long history."""
 
 import pytest
 from attrs import evolve
@@ -24,7 +24,7 @@ class Store:
         self.logs, self.listed = {}, 0
 
     def run(self, cluster, since, count=1, *, owner="prod", busy=True, source=None, **more):
-        """Returns the backups.  `source` is the plan that the cluster was restored from."""
+        """Simulate a cluster and return its backups.  `source` is the plan it was restored from."""
         revision, branch = more.get("revision", 1), None
         if source is not None:
             taken = source.revision or source.base.revision
@@ -81,7 +81,7 @@ class Store:
         return plan_restore(self.repository(), Request(source=Source(name=name, at=at), **request))
 
     def restored(self, *moment, **request):
-        """Whose data is restored, and which revision."""
+        """Return the cluster ID and the revision that the plan would restore."""
         plan = self.plan(*moment, **request)
         read = [
             revision.number for revision in plan.log.revisions(plan.base.revision, plan.revision)
@@ -110,7 +110,7 @@ def test_another_owners_backup_is_used_only_when_it_is_named(store, at):
         store.plan(at)
 
 
-def test_an_ambiguous_moment_offers_the_installation_that_had_it(store):
+def test_the_error_for_an_ambiguous_moment_names_the_backup_that_covers_it(store):
     [removed] = store.run("removed", 1000, uninstalled=True)
     store.run("second", 2000)
     store.run("third", 3000)
@@ -121,7 +121,8 @@ def test_an_ambiguous_moment_offers_the_installation_that_had_it(store):
 IDLE, GONE = {"busy": False}, {"uninstalled": True}
 EARLY = Moment(revision=5)
 LATEST = {
-    # The first runs from 1000 to 1200.  For the second: its start, its source, its life.
+    # The first cluster runs from 1000 to 1200.  Columns: its options; the second cluster's start,
+    # restore point and options; the expected choice (None if ambiguous).
     "empty by mistake": ({}, 2000, None, IDLE, "first"),
     "empty by mistake, then written to": ({}, 2000, None, {}, None),
     "the same, and uninstalled": ({}, 2000, None, GONE, None),
@@ -141,7 +142,7 @@ LATEST = {
 
 
 @pytest.mark.parametrize("case", LATEST)
-def test_latest_goes_by_what_the_timelines_contain(store, case):
+def test_latest_is_chosen_by_the_contents_of_the_timelines(store, case):
     first, since, moment, second, expected = LATEST[case]
     _, older = store.run("first", 1000, 2, **first)
     [newer] = store.run("second", since, source=moment and store.plan(moment), **second)
@@ -154,14 +155,14 @@ def test_latest_goes_by_what_the_timelines_contain(store, case):
 
 @pytest.mark.parametrize("life", [{}, IDLE, GONE, IDLE | GONE, {"owner": ""}])
 @pytest.mark.parametrize("origin", ["", origin_of("try")])
-def test_a_later_moment_is_found_after_a_try_that_was_too_early(store, life, origin):
+def test_a_later_moment_can_be_restored_after_restoring_too_early_a_one(store, life, origin):
     store.run("first", 1000, 2, **GONE)
     store.run("try", 2000, source=store.plan(EARLY), **life)
     for moment in (Moment(time=1150), Moment(revision=151)):
         assert store.restored(moment, owner="prod", origin=origin) == ("first", 151)
 
 
-def test_what_the_source_wrote_after_it_was_copied_is_not_the_copys_past(store):
+def test_a_copy_does_not_inherit_the_later_writes_of_its_source(store):
     *_, last = store.run("source", 1000, 5)
     store.run("copy", 1010, source=store.plan(EARLY))
     for moment in (Moment(time=1450), Moment(revision=451)):
@@ -186,7 +187,7 @@ def test_the_log_is_found_without_its_backups(store):
 
 
 @pytest.mark.parametrize("busy", [True, False])
-def test_the_cost_of_a_question_does_not_grow_with_the_history(busy):
+def test_the_number_of_listings_does_not_grow_with_the_history(busy):
     def listed(count):
         store, end = Store(), 1000 + 100 * count
         store.run("prod", 1000, count, busy=busy)

@@ -1,4 +1,4 @@
-"""Which backups may go."""
+"""Which backups expire under -backup-keep."""
 
 from __future__ import annotations
 
@@ -49,26 +49,26 @@ def catalogue(*backups: Manifest, unfinished: tuple[tuple[str, float], ...] = ()
     return Catalogue(backups=newest_first(backups), unfinished=unfinished, read_at=NOW)
 
 
-def test_those_beyond_the_count_go_oldest_first() -> None:
+def test_backups_beyond_the_count_expire_oldest_first() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
     gone = expired(catalogue(*made), Keep(count=2), OURS)
     assert gone == (made[4].name, made[3].name, made[2].name)
 
 
-def test_the_last_one_before_a_reseed_stays() -> None:
-    """The new cluster may lack what it has."""
+def test_the_last_backup_before_a_reseed_is_kept() -> None:
+    """It may have writes that the new cluster lacks."""
     old = [manifest(DAY * (9 - n), number=n, revision=10 + n) for n in range(2)]
     new = [evolve(manifest(DAY * (5 - n), number=n + 2), generation=2) for n in range(2)]
     assert expired(catalogue(*old, *new), Keep(count=1), OURS) == (old[0].name, new[0].name)
 
 
-def test_an_age_keeps_the_backup_that_its_first_moment_needs() -> None:
+def test_an_age_limit_keeps_the_backup_that_covers_the_start_of_the_period() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
     assert left_by("84h", *made) == made[:4]
     assert left_by("3d", *made) == made[:4]  # a snapshot is newer than its date
 
 
-def test_one_stays_as_long_as_count_or_age_wants_it() -> None:
+def test_a_backup_is_kept_if_either_the_count_or_the_age_requires_it() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
     assert left_by("1,60h", *made) == made[:3]
     assert left_by("4,1d", *made) == made[:4]
@@ -103,7 +103,7 @@ def test_the_period_starts_with_a_sound_backup_and_has_no_hole(keep: Keep, fault
     assert expired(listed[fault], keep, OURS, interval=DAY) == (made[-1].name,)
 
 
-def test_what_was_left_unfinished_goes_once_a_newer_one_counts() -> None:
+def test_an_old_unfinished_upload_expires_once_a_newer_backup_exists() -> None:
     left = make_backup_name("20261122T204500Z", OURS, 9, 9)
     old = ((left, NOW - 2 * MIN_AGE_SECONDS),)
     assert expired(catalogue(manifest(MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS) == (
@@ -124,8 +124,8 @@ def test_the_log_of_a_lost_manifest_stays_as_long_as_the_next_backup_may_need_it
     assert expired(listed, Keep(count=1), OURS) == (lost.name, following.name)
 
 
-def test_the_newest_before_a_reseed_stays_beside_what_survived() -> None:
-    """A survivor's may lack writes that the one before it has."""
+def test_the_last_backup_with_quorum_is_kept_beside_the_survivors_backups() -> None:
+    """A survivor's backup may lack writes that the earlier backup has."""
     whole = manifest(DAY * 2, number=1)
     survivors = [manifest(DAY, number=n, revision=2, survivor=True) for n in (2, 3)]
     gone = expired(catalogue(manifest(DAY * 3), whole, *survivors), Keep(count=1), OURS)
@@ -146,7 +146,7 @@ KEEPS = st.builds(
 
 
 @given(st.lists(AGES, max_size=12), st.lists(AGES, max_size=4), KEEPS)
-def test_whatever_lies_there_the_newest_the_young_and_others_stay(
+def test_newest_recent_and_foreign_backups_never_expire(
     ages: list[float], others: list[float], keep: Keep
 ) -> None:
     ours = [manifest(age, number=n) for n, age in enumerate(ages)]
@@ -165,24 +165,26 @@ def test_whatever_lies_there_the_newest_the_young_and_others_stay(
 
 
 @given(st.lists(st.floats(min_value=-300 * DAY, max_value=300 * DAY), max_size=12), KEEPS)
-def test_whatever_the_clock_said_those_that_have_most_stay(ages: list[float], keep: Keep) -> None:
-    """Each was taken after the one before it, and has more."""
+def test_the_highest_revisions_are_kept_regardless_of_their_timestamps(
+    ages: list[float], keep: Keep
+) -> None:
+    """Each backup was taken after the previous one, and has a higher revision."""
     made = [manifest(age, number=n, revision=n + 1) for n, age in enumerate(ages)]
     gone = set(expired(catalogue(*made), keep, OURS))
     stays = max(keep.count or 1, 1)
     assert not gone & {one.name for one in made[-stays:]}
 
 
-def test_a_clock_that_was_behind_makes_nothing_old() -> None:
-    """What was taken after another one is younger than that, whatever its date."""
+def test_a_clock_that_was_behind_expires_no_backup_early() -> None:
+    """A backup taken after another counts as newer, regardless of its timestamp."""
     before, behind, after = (
         manifest(age, number=n, revision=n + 1) for n, age in enumerate((2 * DAY, 9 * DAY, DAY))
     )
     assert expired(catalogue(before, behind, after), Keep(seconds=3 * DAY), OURS) == ()
 
 
-def test_a_clock_that_is_ahead_makes_nothing_old() -> None:
-    """Or the first scheduler on such a host would delete all but the newest."""
+def test_a_clock_that_is_ahead_expires_no_backup_early() -> None:
+    """Otherwise the first scheduler on such a host would delete all but the newest backup."""
     made = [
         manifest(DAY * 400 + n * MIN_AGE_SECONDS, number=99 - n, revision=99 - n) for n in range(48)
     ]
@@ -233,7 +235,7 @@ def test_backups_dated_in_the_future_do_not_fill_a_tier() -> None:
 
 
 def newest_of_periods(history: list[Manifest], period: str, most: int | None) -> set[str]:
-    """By the calendar: `period` is a format of strftime."""
+    """Return the newest backup of each of the last `most` periods (a strftime format)."""
     last = {datetime.fromtimestamp(m.taken_at, UTC).strftime(period): m.name for m in history}
     return {last[one] for one in sorted(last, reverse=True)[: most or 0]}
 
@@ -243,7 +245,7 @@ GAPS = st.sampled_from((600.0, 1800.0, 3600.0, 5 * 3600.0, DAY, 9 * DAY)) | st.f
 
 @settings(deadline=None)
 @given(st.lists(GAPS, min_size=40, max_size=120), KEEPS)
-def test_run_after_every_backup_for_weeks_it_leaves_exactly_what_the_rules_keep(
+def test_pruning_after_every_backup_leaves_exactly_what_the_rules_keep(
     gaps: list[float], keep: Keep
 ) -> None:
     """No run deletes a backup that a tier needs later, and nothing else piles up."""
@@ -312,7 +314,7 @@ def test_a_period_never_keeps_less_than_counting_files(
         ("Weekly = 4, 2d, hourly=0", Keep(seconds=2 * DAY, hourly=0, weekly=4)),
     ],
 )
-def test_how_it_is_said(text: str, keep: Keep) -> None:
+def test_valid_retention_rules_are_parsed(text: str, keep: Keep) -> None:
     assert Keep.parse(text) == keep
 
 
@@ -320,7 +322,7 @@ def test_how_it_is_said(text: str, keep: Keep) -> None:
     "", "0", "x", "-1", "0d", "1,2", "1d,2d", "1q", "1,", "1.5",
     "daily", "daily=", "daily=0", "daily=-1", "daily=7d", "daily=1,daily=2", "yearly=1", "count=3",
 ])  # fmt: skip
-def test_what_says_nothing_is_refused(text: str) -> None:
+def test_invalid_retention_rules_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match="'"):
         Keep.parse(text)
 

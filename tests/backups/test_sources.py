@@ -1,4 +1,4 @@
-"""What the operator may restore from, and which backup that is."""
+"""The parsing of restore sources, and the choice of a backup for a source."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ NAME = make_backup_name("20261122T204500Z", OURS, 1, 4)
         ("https://h/etcd/other/latest", "s3://b", Source(name="https://h/etcd/other/latest")),
     ],
 )
-def test_what_can_be_said(text: str, target: str, source: Source) -> None:
+def test_valid_restore_sources_are_parsed(text: str, target: str, source: Source) -> None:
     assert Source.parse(text, target, "demo") == source
 
 
@@ -58,7 +58,9 @@ def test_what_can_be_said(text: str, target: str, source: Source) -> None:
         ("", "s3://b/etcd", "is neither"),
     ],
 )
-def test_what_makes_no_sense_is_refused_in_one_line(text: str, target: str, says: str) -> None:
+def test_an_invalid_restore_source_is_refused_with_a_reason(
+    text: str, target: str, says: str
+) -> None:
     with pytest.raises(BadUsage, match=says):
         Source.parse(text, target, "demo")
 
@@ -72,11 +74,11 @@ def test_what_makes_no_sense_is_refused_in_one_line(text: str, target: str, says
         Source(path="/srv/saved"),
     ],
 )
-def test_it_is_read_as_it_is_shown(source: Source) -> None:
+def test_a_printed_source_parses_back_to_itself(source: Source) -> None:
     assert Source.parse(str(source), "s3://b/etcd", "demo") == source
 
 
-def test_no_secret_is_shown_of_what_was_given() -> None:
+def test_redacting_a_source_hides_its_credentials() -> None:
     assert redact_source("https://me:planted@h/x?planted") == "https://***@h/x"
     assert redact_source("hdfs://me@n/x") == "hdfs://me@n/x"
 
@@ -105,21 +107,21 @@ def catalogue(*backups: Manifest, broken: tuple[str, ...] = ()) -> Catalogue:
 
 
 def choose(known, source, origin, refused=(), living=False):
+    """Return the backup that a restore from `source` would pick from the catalogue `known`."""
     request = Request(
         source=source, origin=origin, refused=refused, into_running_cluster=living, with_log=False
     )
     return plan_restore(RepositoryView(known), request).base
 
 
-def test_the_newest_is_taken_of_whom_it_should_be() -> None:
+def test_latest_is_the_newest_backup_of_the_requested_origin() -> None:
     ours, theirs = manifest(1), manifest(2, OTHERS)
     assert choose(catalogue(ours, theirs), Source(), "") == theirs
     assert choose(catalogue(ours, theirs), Source(), OURS) == ours
     assert choose(catalogue(ours, theirs), Source(name=theirs.name), OURS) == theirs
 
 
-def test_the_newest_is_the_one_that_has_most_whatever_the_clock_said() -> None:
-    """By generation, then by revision."""
+def test_latest_is_chosen_by_generation_and_revision_not_by_time() -> None:
     ahead, more, grown = (
         manifest(50, revision=9),
         manifest(10, revision=51),
@@ -129,8 +131,8 @@ def test_the_newest_is_the_one_that_has_most_whatever_the_clock_said() -> None:
     assert choose(catalogue(ahead, more, grown), Source(), OURS) == grown
 
 
-def test_a_cluster_that_no_client_wrote_to_is_never_the_newest() -> None:
-    """One that was started empty by mistake, or reseeded from an older copy."""
+def test_a_cluster_without_client_writes_does_not_displace_newer_data() -> None:
+    """Such a cluster was started empty by mistake, or reseeded from an older copy."""
     good, empty = manifest(1, revision=51), manifest(2, OTHERS, revision=1)
     assert choose(catalogue(good, empty), Source(), "") == good
     reseeded = evolve(manifest(3, revision=10**9 + 51, generation=2), unchanged_from=7)
@@ -141,23 +143,23 @@ def test_a_cluster_that_no_client_wrote_to_is_never_the_newest() -> None:
     assert choose(catalogue(good, reseeded, written), Source(), OURS) == written
 
 
-def test_a_broken_manifest_is_passed_over_only_for_one_that_is_newer() -> None:
-    """Its name says the generation and the scheduler, which a clock does not change."""
+def test_a_broken_manifest_is_skipped_only_for_a_newer_backup() -> None:
+    """The name contains the generation and the epoch, which do not depend on a clock."""
     older, newer = manifest(50, epoch=1), manifest(10, epoch=2, revision=5)
     assert choose(catalogue(newer, broken=(older.name,)), Source(), OURS) == newer
     with pytest.raises(DamagedBackup, match=newer.name):
         choose(catalogue(older, broken=(newer.name,)), Source(), OURS)
 
 
-def test_those_that_are_known_to_be_damaged_are_passed_over() -> None:
+def test_backups_known_to_be_damaged_are_skipped() -> None:
     older, newer = manifest(1), manifest(2)
     assert choose(catalogue(newer, older), Source(), OURS, (newer.name,)) == older
     with pytest.raises(NoSuchBackup, match=older.name):
         choose(catalogue(newer, older), Source(), OURS, (newer.name, older.name))
 
 
-def test_a_broken_manifest_is_not_passed_over() -> None:
-    """Nobody would know that something newer was there."""
+def test_a_broken_newest_manifest_is_not_skipped_silently() -> None:
+    """Otherwise the operator would not learn that a newer backup existed."""
     older, newer = manifest(1), manifest(2)
     known = catalogue(older, broken=(newer.name,))
     with pytest.raises(DamagedBackup) as caught:
@@ -167,8 +169,8 @@ def test_a_broken_manifest_is_not_passed_over() -> None:
     assert choose(known, Source(name=older.name), OURS) == older
 
 
-def test_a_survivors_is_taken_unless_it_has_less_than_a_quorums() -> None:
-    """It may have been behind when the majority died."""
+def test_a_survivors_backup_is_chosen_unless_one_with_quorum_is_ahead() -> None:
+    """The survivor may have been lagging when the majority died."""
     quorums, survivors = manifest(1, revision=5), evolve(manifest(2, revision=7), survivor=True)
     assert choose(catalogue(survivors, quorums), Source(), OURS) == survivors
     behind = evolve(survivors, revision=4)
@@ -176,14 +178,14 @@ def test_a_survivors_is_taken_unless_it_has_less_than_a_quorums() -> None:
     assert choose(catalogue(behind), Source(), OURS) == behind
 
 
-def test_there_being_none_is_said() -> None:
+def test_the_error_says_that_no_backup_exists() -> None:
     with pytest.raises(NoSuchBackup, match=r"there is no backup$"):
         choose(catalogue(), Source(), OURS)
     with pytest.raises(NoSuchBackup, match="to use another's, name one"):
         choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
 
 
-def test_a_backup_before_a_restore_is_not_the_latest_for_a_living_cluster() -> None:
+def test_a_backup_before_a_restore_is_not_the_latest_for_a_running_cluster() -> None:
     good, before = manifest(1, revision=5), evolve(manifest(2, revision=6), before_restore=True)
     both = catalogue(before, good)
     assert choose(both, Source(), OURS, living=True) == good

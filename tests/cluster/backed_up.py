@@ -1,4 +1,4 @@
-"""Backups that the tests of the core hear of, each with sensible rest."""
+"""Factories for the backups in the controller's tests, with sensible defaults."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from etcdmesos.backups.manifest import Catalogue, Manifest, make_backup_name, or
 from etcdmesos.protocol.orders import BackupReport, Means, Sending, UploadTarget
 
 READ_AT = 1_795_000_000.0
-"""Unix time of every reading of the target."""
+"""The Unix time at which the backup target is read."""
 ORIGIN = origin_of("fw-1")
 WAY = UploadTarget(means=Means.PUT, parts=("http://store:9864/?planted",), part_bytes=1 << 40)
 
 
 def name_at(age: float, origin: str = ORIGIN) -> str:
-    """Of the backup begun that many seconds before."""
+    """Return the name of a backup that started `age` seconds before READ_AT."""
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(READ_AT - age))
     return make_backup_name(stamp, origin, 1, 1)
 
@@ -37,6 +37,7 @@ def manifest(name: str, age: float = 0.0) -> Manifest:
 
 
 def catalogue(*names: str, ages: tuple[float, ...] = ()) -> Catalogue:
+    """Return a catalogue with one backup for each name, and one for each age in seconds."""
     backups = [manifest(name) for name in names] + [manifest(name_at(a), a) for a in sorted(ages)]
     return Catalogue(backups=tuple(backups), read_at=READ_AT)
 

@@ -1,4 +1,4 @@
-"""Holds what /v1 says of a model to its OpenAPI document, to the last field."""
+"""Check every field of /v1/status against the OpenAPI document."""
 
 from functools import cache
 
@@ -12,26 +12,26 @@ WHERE = "etcdmesos/adapters/admin/openapi.yaml"
 
 
 def hold(model, now):
-    """Whatever stands in /v1/status is described, and whatever is promised stands there."""
-    wrong = [
+    """Assert that /v1/status has only documented fields, and all the required ones."""
+    violations = [
         f"{'.'.join(map(str, error.instance_path))}: {error.message}"
         for error in status_validator().iter_errors(v1.status(model, now))
     ]
-    assert not wrong, f"/v1/status is not as {WHERE} describes it: {wrong}"
+    assert not violations, f"/v1/status is not as {WHERE} describes it: {violations}"
 
 
 @cache
 def status_validator():
-    told = _closed(document(tuple(make.CONTROLLER.chart.definition.states)))
-    status = {"$ref": "#/components/schemas/Status", "components": told["components"]}
+    strict = _forbid_extra_fields(document(tuple(make.CONTROLLER.chart.definition.states)))
+    status = {"$ref": "#/components/schemas/Status", "components": strict["components"]}
     return jsonschema_rs.validator_for(status)
 
 
-def _closed(schema):
-    """`schema` without room for fields that it doesn't name.  Clients leave them that room."""
+def _forbid_extra_fields(schema):
+    """Return `schema` with undocumented fields forbidden.  The published schema allows them."""
     if isinstance(schema, list):
-        return [_closed(one) for one in schema]
+        return [_forbid_extra_fields(item) for item in schema]
     if not isinstance(schema, dict):
         return schema
-    closed = {name: _closed(one) for name, one in schema.items()}
+    closed = {name: _forbid_extra_fields(value) for name, value in schema.items()}
     return {"additionalProperties": False, **closed} if "properties" in closed else closed

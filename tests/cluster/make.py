@@ -1,4 +1,4 @@
-"""Values the tests of the cluster's core are made of, each with sensible rest."""
+"""Factories for the values in the controller's tests, with sensible defaults."""
 
 from __future__ import annotations
 
@@ -25,24 +25,24 @@ from etcdmesos.mesos.resources import PortRange, Resource
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
 CONTROLLER = Controller()
-"""Holds no state of any cluster, so all tests may share it."""
+"""The controller holds no cluster state, so all tests share this one."""
 
 PLAIN = {"role": "*", "allocation_info": {"role": "*"}}
 
 
 def settings(size: int = 3, **changes: Any) -> Settings:
-    made = Settings(
+    default = Settings(
         cluster_name="c",
         framework_name="etcd-c",
         cluster_size=size,
         artifacts=artifacts(),
         drain_seconds=0.0,  # the stories client_drain_* and the simulation have this wait
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def artifacts(*, bumps: bool = True, etcd_version: str = "") -> Artifacts:
-    """`bumps`: the tool that restores can raise revisions."""
+    """Return artifacts.  `bumps` is whether their restore tool can bump the revision."""
     return Artifacts(
         executor_uri="http://x/e",
         etcd_uri="http://x/d",
@@ -76,7 +76,7 @@ def offer(
     unavailability: Unavailability | None = None,
     **amounts: Any,
 ) -> Offer:
-    """An offer of the agent `agent` (by default the part of the id before the dash)."""
+    """Return an offer from `agent`, which defaults to the part of `offer_id` before the dash."""
     agent = agent or offer_id.partition("-")[0]
     return Offer(
         id=offer_id,
@@ -92,8 +92,8 @@ def offer(
 
 
 def status(task_id: str, state: TaskState, agent: str = "a", **changes: Any) -> TaskStatus:
-    made = TaskStatus(task_id=task_id, state=state, agent_id=agent, executor_id=task_id)
-    return evolve(made, **changes)
+    default = TaskStatus(task_id=task_id, state=state, agent_id=agent, executor_id=task_id)
+    return evolve(default, **changes)
 
 
 def master_state(
@@ -101,8 +101,11 @@ def master_state(
     others: dict[str, tuple[str, ...]] | None = None,
     labels: Mapping[str, Mapping[str, str]] | None = None,
 ) -> MasterState:
-    """`others`: framework id to the ids of its tasks, with a dash before those that ended; `+` for
-    some that are hidden."""
+    """Return a master's state.  `others` maps each framework ID to its task IDs.
+
+    A task ID with a leading `-` has failed.  The entry `+` means that the framework has tasks that
+    the master hides.  `labels` maps task IDs to their labels.
+    """
 
     def tasks(ids: Iterable[str], state: TaskState) -> tuple[ListedTask, ...]:
         return tuple(
@@ -136,8 +139,8 @@ def master_state(
 
 
 def health(member: str, leader: str = "etcd-1", **changes: Any) -> MemberHealth:
-    """What `member` says while `leader` (a member's name, or "") leads."""
-    made = MemberHealth(
+    """Return the health that `member` reports.  `leader` is a member's name, or "" for none."""
+    default = MemberHealth(
         cluster_id="c1",
         member_id=member_id(member),
         version="3.5.30",
@@ -150,24 +153,24 @@ def health(member: str, leader: str = "etcd-1", **changes: Any) -> MemberHealth:
         db_size_in_use=20480,
         learner=False,
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def member_id(name: str) -> str:
-    """etcd's id of a member, as the tests hand them out."""
+    """Return the etcd member ID that the tests use for the member `name`."""
     return "id-" + name.removeprefix("etcd-")
 
 
 def listed(member: Member, **changes: Any) -> ListedMember:
-    """`member` as etcd lists it once it has started."""
-    made = ListedMember(
+    """Return the entry of a started `member` in etcd's member list."""
+    default = ListedMember(
         id=member.id or member_id(member.name),
         name=member.name,
         peer_urls=(member.peer_url,),
         client_urls=(member.client_url,),
         learner=member.role is Role.LEARNER,
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def listing(*members: ListedMember, cluster_id: str = "c1") -> MemberList:
@@ -179,7 +182,7 @@ def member(number: int, agent: str, step: Step = Step.VOTER, **changes: Any) -> 
     task = RecordedTask(
         id=f"{name}-1", purpose=Purpose.SERVER, agent_id=agent, executor_id=f"{name}-1"
     )
-    made = Member(
+    default = Member(
         name=name,
         generation=1,
         id=member_id(name) if step is Step.VOTER else "",
@@ -192,12 +195,12 @@ def member(number: int, agent: str, step: Step = Step.VOTER, **changes: Any) -> 
         hostname=f"host-{agent}",
         tasks=(task,),
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def record(*members: Member, size: int = 3, **changes: Any) -> Record:
-    """The record of a cluster of `size` in its first generation, taken over once."""
-    made = Record(
+    """Return the record of a cluster with `members`, in its first generation and epoch."""
+    default = Record(
         cluster_name="c",
         framework_name="etcd-c",
         framework_id="fw-1",
@@ -210,12 +213,12 @@ def record(*members: Member, size: int = 3, **changes: Any) -> Record:
         members=members,
         next_member=len(members) + 1,
     )
-    return evolve(made, **changes)
+    return evolve(default, **changes)
 
 
 def restored(generation: int, member: str, **changes: Any) -> CompletedRestore:
-    """What a record tells of a restore that made `member` the first of its `generation`."""
-    told = CompletedRestore(
+    """Return a completed restore that made `member` the first member of `generation`."""
+    default = CompletedRestore(
         generation=generation,
         at=1.0,
         source="a",
@@ -228,4 +231,4 @@ def restored(generation: int, member: str, **changes: Any) -> CompletedRestore:
         member=member,
         past=(),
     )
-    return evolve(told, **changes)
+    return evolve(default, **changes)

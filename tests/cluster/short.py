@@ -1,4 +1,4 @@
-"""Steps in a short stable form: how the scripts show what the controller does."""
+"""Format the controller's commands and records as the short lines that the scripts expect."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from etcdmesos.protocol.orders import (
 from etcdmesos.statemachine.step import Command
 
 
-def command(asked: Command) -> str:
-    """One line for one command."""
-    said = _WORDS.get(type(asked))
-    return said(asked) if said is not None else type(asked).__name__.lower()
+def command(issued: Command) -> str:
+    """Format a command as one line."""
+    formatter = _FORMATTERS.get(type(issued))
+    return formatter(issued) if formatter is not None else type(issued).__name__.lower()
 
 
 def record(saved: Record) -> str:
-    """One line for one save: version, then what a reader of a story wants to know."""
+    """Format a saved record as one line: its version, then the fields that scripts check."""
     parts = [f"save {saved.epoch}.{saved.sequence}"]
     if saved.framework_id:
         parts.append(saved.framework_id)
@@ -71,7 +71,7 @@ def record(saved: Record) -> str:
         invited = saved.move.invited
         parts.append(f"moving {saved.move.stage.value}" + (f" {invited.name}" if invited else ""))
     if saved.left_outside:
-        parts.append(f"left: {' '.join(one.name for one in saved.left_outside)}")
+        parts.append(f"left: {' '.join(external.name for external in saved.left_outside)}")
     if saved.rollout is not None:
         stopped = saved.rollout.stopped
         parts.append(f"rolling stopped: {stopped}" if stopped else "rolling")
@@ -90,21 +90,21 @@ def member(recorded: Member) -> str:
 
 
 def leftover(recorded: Leftover) -> str:
-    """Its task, and how far it is."""
+    """Format a leftover member as its task ID and its state."""
     state = (
         f"at {recorded.revision}" if recorded.revision else ("awaited", "back")[recorded.returned]
     )
-    more = ("uploaded" * bool(recorded.backup), "released" * recorded.released, recorded.failure)
-    return f"{recorded.task.id}({', '.join(filter(None, (state, *more)))})"
+    flags = ("uploaded" * bool(recorded.backup), "released" * recorded.released, recorded.failure)
+    return f"{recorded.task.id}({', '.join(filter(None, (state, *flags)))})"
 
 
 def change(recorded: MembershipChange) -> str:
-    """The change in flight; a member we never knew goes by etcd's id."""
+    """Format a membership change.  A member without a known name is shown by its etcd ID."""
     return f"to {recorded.kind.value} {recorded.member or recorded.id}"
 
 
 def reseed(recorded: Reseed) -> str:
-    """An attempt to reseed: its stage, what was chosen, who is out of it."""
+    """Format a reseed: its stage, the chosen seed, and the members that failed."""
     parts = [f"{recorded.stage.value} in gen {recorded.generation}"]
     if recorded.seed:
         parts.append(recorded.seed)
@@ -117,7 +117,7 @@ def reseed(recorded: Reseed) -> str:
 
 
 def restore(recorded: Restore) -> str:
-    """A restore: its stage, what is restored, what failed."""
+    """Format a restore: its stage, its source, and its failures so far."""
     parts = [f"{recorded.stage.value} from {recorded.source}"]
     if recorded.generation:
         parts.append(f"in gen {recorded.generation}")
@@ -130,7 +130,7 @@ def restore(recorded: Restore) -> str:
     return " ".join(parts)
 
 
-def _order(message: c.SendMessage) -> str:
+def _executor_command(message: c.SendMessage) -> str:
     order = decode(message.data)
     if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
         name = command_type_name(type(order))
@@ -139,9 +139,9 @@ def _order(message: c.SendMessage) -> str:
         before = f" before {order.before}" if order.before else ""
         return f"order {order.epoch} discard{before} {order.task_id}@{message.agent_id}"
     assert isinstance(order, ReseedOrder)
-    more = f" {order.snapshot_sha256} as {order.token}" if isinstance(order, Seed) else ""
+    suffix = f" {order.snapshot_sha256} as {order.token}" if isinstance(order, Seed) else ""
     task = f"{order.task_id}@{message.agent_id}"
-    return f"order {order.epoch}.{order.generation} {command_type_name(type(order))} {task}{more}"
+    return f"order {order.epoch}.{order.generation} {command_type_name(type(order))} {task}{suffix}"
 
 
 def _launch(launch: c.Launch) -> str:
@@ -152,13 +152,13 @@ def _launch(launch: c.Launch) -> str:
     return f"launch {tasks} from {' '.join(launch.offer_ids)}"
 
 
-def _reconcile(asked: c.Reconcile) -> str:
-    return f"reconcile {' '.join(task for task, _ in asked.tasks) or 'everything'}"
+def _reconcile(reconcile: c.Reconcile) -> str:
+    return f"reconcile {' '.join(task for task, _ in reconcile.tasks) or 'everything'}"
 
 
-_WORDS: dict[type[Command], Callable[[Any], str]] = {
+_FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
     c.Subscribe: lambda a: f"subscribe as {a.framework_id or 'a new framework'}",
-    c.SendMessage: _order,
+    c.SendMessage: _executor_command,
     c.ReadMasterState: lambda _: "read the master's state",
     c.ListSandbox: lambda a: f"list {a.path} on {a.agent_id}",
     c.ReadLastWords: lambda a: f"read the last words of {a.status.task_id}",
@@ -215,7 +215,7 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
 
 
 def reason(why: Reason) -> str:
-    """`member_dead(member=etcd-4, state=TASK_FAILED)`: the code and what it is about, no text."""
+    """Format a reason's code and details: `member_dead(member=etcd-4, state=TASK_FAILED)`."""
     known = {name: value for name, value in why.about.items() if value or value == 0}
     about = ", ".join(f"{name}={_detail(value)}" for name, value in known.items())
     return f"{why.code}({about})" if about else str(why.code)

@@ -1,8 +1,8 @@
-"""The stage of `scripts/*.txt`: each directive is something the outside does, in one line.
+"""The interpreter of `scripts/*.txt`.  Each line is a directive, which calls a `do_*` method.
 
-The controller's answer is written down in the short form of `short.py`.  What recurs by itself
-(timers, probes, questions about copies) is played along silently, and shown only where it leads
-to more than another probe.
+Most directives send the controller an event.  Its reaction is printed in the format of `short.py`.
+Recurring work (timers, probes, DescribeCopy) runs silently, and is printed only if it leads to more
+than another probe.
 """
 
 from __future__ import annotations
@@ -59,10 +59,10 @@ from tests.cluster.stage_moving import MovingDirectives
 from tests.cluster.stage_restores import RestoreDirectives, restore_settings
 
 OF_THE_MASTER = {"unreachable", "unknown", "dropped", "error", "lost", "gone", "gone_by_operator"}
-"""States that the master reports in its own words: nothing to acknowledge."""
+"""Task states that the master itself reports.  These updates need no acknowledgement."""
 
 OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading", "down")
-"""What an executor attaches to its word."""
+"""The keys that an executor puts into the data of a status update."""
 
 
 class Stage(
@@ -73,7 +73,7 @@ class Stage(
     MovingDirectives,
     RestoreDirectives,
 ):
-    """One script being played."""
+    """The controller and its simulated environment, for one run of a script."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -84,6 +84,7 @@ class Stage(
         self.copy: Record | None = None
         self.store = "ok"
         self.etcd: Etcd | None = None
+        # Every command that the controller has issued, oldest first.
         self.asked: list[Command] = []
         self.probes: list[Command] = []
         self.schedule: tuple[MachineWindow, ...] | None = None
@@ -95,27 +96,32 @@ class Stage(
         self.count: Counter[str] = Counter()
 
     def play(self, block: str) -> str:
-        """What the directives of `block` lead to."""
+        """Run the directives in `block`, and return their output."""
         self.lines = []
         for line in block.splitlines():
-            word, *arguments = shlex.split(line.replace("\\n", "\n"))
-            if word in _STATES:
-                self._update(word, arguments)
+            directive, *arguments = shlex.split(line.replace("\\n", "\n"))
+            if directive in _STATES:
+                self._update(directive, arguments)
             else:
-                direct: Callable[..., None] = getattr(self, "do_" + word.replace("-", "_"))
-                direct(*arguments)
+                handler: Callable[..., None] = getattr(self, "do_" + directive.replace("-", "_"))
+                handler(*arguments)
         if self.model is not None and not self.muted:
             self.say(f"why: {'; '.join(map(short.reason, reasons(self.model, self.now)))}")
         return "\n".join(self.lines)
 
     def say(self, line: str) -> None:
+        """Add `line` to the output, unless the stage is muted."""
         if not self.muted:
             self.lines.append(line)
 
-    # One event
+    # Event processing
 
     def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
-        """Let `event` happen, and what it leads to at the same moment."""
+        """Send `event` to the controller, print the step, and answer the recurring commands.
+
+        `label` is printed after the event's name.  With `quiet`, the event is printed only if it
+        has a visible effect.
+        """
         assert self.model is not None, "the script must start first"
         if self.ended:
             return
@@ -123,7 +129,7 @@ class Stage(
         step = make.CONTROLLER.step(before, event, self.now)
         assert step.wake_at is None or step.wake_at > self.now, "would wake at once, for ever"
         self.model, self.wake_at = step.model, step.wake_at
-        fails = step.save is not None and self.store != "ok"
+        save_fails = step.save is not None and self.store != "ok"
         silent = (
             *RECURRING,
             c.ReadMaintenance,
@@ -132,20 +138,20 @@ class Stage(
             *(() if self.scripts_listings else (c.ListSandbox,)),
             *((ReadChanges, OpenLog) if self.logged else ()),
         )
-        shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
-        shown = [line for line in shown if " describe_" not in line]
+        output = [short.command(x) for x in step.commands if not isinstance(x, silent)]
+        output = [line for line in output if " describe_" not in line]
         if step.save is not None:
             if self.store in ("ok", "unknown-written"):
                 self.stored = step.save
-            shown.insert(0, short.record(step.save) + (f" -> {self.store}" if fails else ""))
-        moved = step.model.phase != before.phase
-        if shown or moved or not quiet:
+            output.insert(0, short.record(step.save) + (f" -> {self.store}" if save_fails else ""))
+        phase_changed = step.model.phase != before.phase
+        if output or phase_changed or not quiet:
             at = f" at {self.now:g} s" if quiet else ""
-            phase = f": {before.phase} -> {step.model.phase}" if moved else ""
+            phase = f": {before.phase} -> {step.model.phase}" if phase_changed else ""
             self.say(f"{event_name(type(event))}{said and ' ' + said}{at}{phase}")
-            for line in shown:
+            for line in output:
                 self.say(f"  {line}")
-        if fails:
+        if save_fails:
             self._save_failed(step.commands)
             return
         self.asked += step.commands
@@ -176,7 +182,7 @@ class Stage(
             self.feed(self.etcd.answer(probe), getattr(probe, "member", ""), quiet=True)
 
     def _save_failed(self, dropped: tuple[Command, ...]) -> None:
-        """As the runtime does: the failure first, then every command that was not released."""
+        """Report the failed save, then fail each command of that step, as the runtime does."""
         store = self.store
         self.feed(
             e.SaveFailed(reason=store, conflict=store == "conflict", forbidden=store == "forbidden")
@@ -185,12 +191,15 @@ class Stage(
             failed = e.CommandFailed(command=command, reason="the record was not saved")
             self.feed(failed, type(command).__name__, quiet=True)
 
-    # Scenery
+    # Directives for setup and time
 
     def do_start(self, *options: str) -> None:
-        """A new scheduler process; `start size=3 cpus=2` with other settings than before,
-        `bumps=no` with a tool that raises no revisions, `etcd=3.5.30` with that one, and
-        `kept=3.4.23` with that one from an earlier start; `role=etcd volume=512` with volumes."""
+        """Start a new scheduler process.  Options replace the settings: `start size=3 cpus=2`.
+
+        `bumps=no` selects a restore tool that cannot bump revisions.  `etcd=3.5.30` sets the etcd
+        version, and `kept=3.4.23` a version kept from an earlier start.  `role=etcd volume=512`
+        enables persistent volumes.
+        """
         if options:
             texts = _options(options)
             size = int(texts.pop("size", "3"))
@@ -224,8 +233,11 @@ class Stage(
         self.feed(e.TimerFired())
 
     def do_given(self, what: str, *options: str) -> None:
-        """Shortcut, unseen: connected, launched, started, or healthy; `given healthy size=5`.
-        `looking` is connected, before the backup target has answered."""
+        """Silently bring a new cluster into a state: `given healthy size=5`.
+
+        The states are looking, connected, launched, started and healthy.  `looking` is like
+        `connected`, but the backup target has not responded yet.
+        """
         self.muted = True
         self.do_start(*options)
         size = self.settings.cluster_size
@@ -250,13 +262,13 @@ class Stage(
         self.say(f"{self.model.phase} at {self.now:g} s with record {version}")
 
     def do_store(self, mode: str) -> None:
-        """How saves end from here on: ok, conflict, forbidden, unavailable,
-        unknown-written, unknown-lost."""
+        """Set the result of later saves: ok, conflict, forbidden, unavailable, unknown-written or
+        unknown-lost."""
         self.store = mode
 
     def do_etcd(self, *arguments: str) -> None:
-        """Which members answer probes from here on, and how; `etcd etcd-1 etcd-2 leader=etcd-2`."""
-        up = tuple(word for word in arguments if "=" not in word)
+        """Set which members respond to probes, and how: `etcd etcd-1 etcd-2 leader=etcd-2`."""
+        up = tuple(argument for argument in arguments if "=" not in argument)
         if self.etcd is None:
             assert self.model is not None
             self.etcd = Etcd.of_gang(self.model.record)
@@ -272,15 +284,17 @@ class Stage(
         self.now = end
 
     def do_asleep(self, seconds: str) -> None:
-        """The process is stopped for so long; then what is overdue happens."""
+        """Suspend the scheduler for `seconds`, then fire its overdue timers."""
         self.now += float(seconds)
         self.feed(e.TimerFired(), quiet=True)
 
-    # What the outside says
+    # Directives for external events
 
     def do_record(self, what: str, *reason: str) -> None:
-        """The record is read: none, stored, or unavailable, forbidden, unreadable or too-new with a
-        reason."""
+        """Finish reading the record, with the result `none` or `stored`, or with a failure.
+
+        The failures take a reason: unavailable, forbidden, unreadable and too-new.
+        """
         if what in ("unavailable", "forbidden", "unreadable", "too-new"):
             self.feed(
                 e.RecordUnavailable(
@@ -294,29 +308,29 @@ class Stage(
             self.feed(e.RecordLoaded(record=self.stored if what == "stored" else None), what)
 
     def do_put_aside(self, name: str) -> None:
-        """What was stored is kept under `name`."""
+        """Report that the stored record was moved aside to `name`."""
         self.stored = None
         self.feed(e.RecordPutAside(name=name), name)
 
     def do_wiped(self) -> None:
-        """Somebody removed the stored record."""
+        """Delete the stored record without the scheduler's knowledge."""
         self.stored = None
 
     def do_copied(self) -> None:
-        """Somebody makes a copy of the stored record."""
+        """Copy the stored record, for a later `put-back`."""
         self.copy = self.stored
 
     def do_put_back(self) -> None:
-        """The copy takes the place of the stored record."""
+        """Overwrite the stored record with the copy that `copied` made."""
         self.stored = self.copy
 
     def do_somebody_else_wrote(self, epoch: str) -> None:
-        """Another scheduler took over the stored record."""
+        """Let another scheduler take over the stored record in `epoch`."""
         assert self.stored is not None
         self.stored = evolve(self.stored, epoch=int(epoch), sequence=1)
 
     def do_leadership(self, what: str, *reason: str) -> None:
-        """The election speaks: gained, or suspended or lost with a reason."""
+        """Report an election result: `gained`, `suspended REASON` or `lost REASON`."""
         text = " ".join(reason)
         event = {
             "gained": e.LeadershipGained(),
@@ -326,11 +340,11 @@ class Stage(
         self.feed(event)
 
     def do_exposed(self, *reason: str) -> None:
-        """Others may change the record; without a reason they may not any more."""
+        """Report why other clients can change the record.  No reason means that they cannot."""
         self.feed(e.RecordExposed(reason=" ".join(reason)))
 
     def do_schedulers(self, *schedulers: str) -> None:
-        """These schedulers are running; `node1 node2:backup-url=s3://b` gives one a setting."""
+        """Report the running schedulers.  In `node1 node2:backup-url=s3://b`, one has a setting."""
         contenders = []
         for host, *settings in (text.split(":", 1) for text in schedulers):
             values = {"backup-url": "", **_options(settings)}
@@ -343,10 +357,10 @@ class Stage(
         self.feed(e.LeaderSeen(holder=holder), holder)
 
     def do_subscribed(self, framework: str, *options: str) -> None:
-        """The master took the subscription, and the record is read; `unread`: it is not.
-        `without-principal`: the framework was registered so.
+        """Accept the subscription, then deliver the stored record unless `unread` is given.
 
-        Who asked for the master's state before has seen that it is alone.
+        `without-principal` means that the framework was registered without one.  A pending read of
+        the master's state is answered first, and shows no other framework.
         """
         assert self.model is not None
         if self.model.under_way(c.ReadMasterState) and not self.model.store.rebuilding:
@@ -366,7 +380,7 @@ class Stage(
             self.feed(e.RecordLoaded(record=self.stored), "stored", quiet=True)
 
     def do_disconnected(self, *reason: str) -> None:
-        """`disconnected not-ready`: by a master that recovers."""
+        """Disconnect from the master.  `disconnected not-ready` means that it is recovering."""
         self.feed(e.Disconnected(reason=" ".join(reason), not_ready=reason == ("not-ready",)))
 
     def do_framework_refused(self, *message: str) -> None:
@@ -376,34 +390,34 @@ class Stage(
         self.feed(e.StopAsked())
 
     def do_operator(self, what: str, cluster: str = "c") -> None:
-        """Asked over the admin interface: `operator uninstall`, `operator forget other`."""
+        """Request `uninstall` or `forget`.  `operator forget other` names another cluster."""
         kind = {"uninstall": e.UninstallAsked, "forget": e.ForgetAsked}[what]
         self.feed(kind(number=1, cluster=cluster), cluster)
 
     def do_pause(self, seconds: str = "0", *reason: str) -> None:
-        """Asked over the admin interface."""
-        asked = e.PauseAsked(number=1, seconds=int(seconds), reason=" ".join(reason))
-        self.feed(asked, " ".join([seconds, *reason]))
+        """Request a pause, as the operator."""
+        request = e.PauseAsked(number=1, seconds=int(seconds), reason=" ".join(reason))
+        self.feed(request, " ".join([seconds, *reason]))
 
     def do_acknowledge(self, finding: str = "data_loss") -> None:
         self.feed(e.AcknowledgeAsked(number=1, finding=finding), finding)
 
     def do_resume(self) -> None:
-        """Asked over the admin interface."""
+        """Request the end of a pause, as the operator."""
         self.feed(e.ResumeAsked(number=1))
 
     def do_replace(self, member: str, undo: str = "") -> None:
-        """Asked over the admin interface; `replace etcd-2 undo`: it stays."""
+        """Request a member's replacement.  `replace etcd-2 undo` withdraws the request."""
         self.feed(
             e.ReplaceAsked(number=1, member=member, undo=bool(undo)), f"{member} {undo}".strip()
         )
 
     def do_restart(self, member: str) -> None:
-        """Asked over the admin interface."""
+        """Request a member's restart, as the operator."""
         self.feed(e.RestartAsked(number=1, member=member), member)
 
     def do_inverse_offer(self, agent: str, start: str, end: str) -> None:
-        """Mesos says that the agent's machine goes down then (Unix seconds)."""
+        """Announce that the agent's machine is down from `start` to `end`, in Unix seconds."""
         window = Unavailability(start=float(start), end=float(end))
         offer = InverseOffer(id=f"inverse-{agent}", agent_id=agent, window=window)
         self.feed(e.InverseOffersReceived(offers=(offer,)), f"{agent} {start} {end}")
@@ -412,8 +426,10 @@ class Stage(
         self.feed(e.InverseOfferRescinded(offer_id=f"inverse-{agent}"), agent)
 
     def do_schedule(self, *machines: str) -> None:
-        """What is read of Mesos' maintenance schedule from here on: `schedule b:300-7200`.  A
-        script without it has a master that does not answer."""
+        """Set Mesos' maintenance schedule: `schedule b:300-7200`.
+
+        Until a script does so, the master does not respond to reads of the schedule.
+        """
         self.schedule = tuple(
             MachineWindow(
                 hostname=f"HOST-{agent}",
@@ -425,27 +441,27 @@ class Stage(
         self._show_schedule()
 
     def do_rollout(self, action: str = "start", without_backup: str = "") -> None:
-        """Asked over the admin interface, after a dry run."""
+        """Print the dry run of a rollout, then request `action`."""
         assert self.model is not None
         for line in rollout_dry_run(self.model, self.now)["lines"]:
             self.say(f"dry run: {line}")
-        asked = e.RolloutAsked(number=1, action=action, without_backup=bool(without_backup))
-        self.feed(asked, " ".join(filter(None, (action, without_backup))))
+        request = e.RolloutAsked(number=1, action=action, without_backup=bool(without_backup))
+        self.feed(request, " ".join(filter(None, (action, without_backup))))
 
     def do_resize(self, size: str) -> None:
-        """Asked over the admin interface."""
+        """Request a new cluster size, as the operator."""
         self.feed(e.ResizeAsked(number=1, size=int(size)), size)
 
     def do_move_leader(self, member: str = "") -> None:
-        """Asked over the admin interface."""
+        """Request a leadership transfer, as the operator."""
         self.feed(e.MoveLeaderAsked(number=1, member=member), member)
 
     def do_reseed(self, member: str = "") -> None:
-        """Asked over the admin interface."""
+        """Request a reseed, as the operator."""
         self.feed(e.ReseedAsked(number=1, member=member), member)
 
     def do_declare_dead(self, *names: str) -> None:
-        """Asked over the admin interface, after a dry run."""
+        """Print the dry run of declare-dead, then send the request."""
         assert self.model is not None
         for line in dry_run_of_declare_dead(self.model, self.now, names)["lines"]:
             self.say(f"dry run: {line}")
@@ -455,26 +471,30 @@ class Stage(
         self.feed(e.CancelRestoreAsked(number=1))
 
     def do_release(self, *names: str) -> None:
-        """Asked over the admin interface, after a dry run."""
+        """Print the dry run of a release, then send the request."""
         assert self.model is not None
         for line in dry_run_of_release(self.model, self.now, names)["lines"]:
             self.say(f"dry run: {line}")
         self.feed(e.ReleaseAsked(number=1, members=names), " ".join(names))
 
     def do_dry_run(self, member: str = "") -> None:
+        """Print the dry run of a reseed."""
         assert self.model is not None
         for line in dry_run_of_reseed(self.model, self.now, member)["lines"]:
             self.say(f"dry run: {line}")
 
     def do_report(self, task: str, standing: str, *options: str) -> None:
-        """An executor answers the attempt under way: `report etcd-1 held commit=10 snapshot=9`
-        (its applied index), `failed=seed reason=...`, `epoch=7`, `generation=1`,
-        `kept=aside/etcd-1-2,reseed/2/snapshot.db`."""
+        """Send an executor's report on the current reseed or restore.
+
+        In `report etcd-1 held commit=10 snapshot=9`, 9 is the snapshot's applied index.  Other
+        options: `failed=seed reason=...`, `epoch=7`, `generation=1`,
+        `kept=aside/etcd-1-2,reseed/2/snapshot.db`.
+        """
         assert self.model is not None
         record = self.model.record
         texts: dict[str, Any] = dict(_options(options))
-        under_way = record.reseed or record.restore
-        attempt = under_way.generation if under_way else record.generation
+        recovery = record.reseed or record.restore
+        generation = recovery.generation if recovery else record.generation
         applied = texts.pop("snapshot", "")
         kept = tuple(path for path in texts.pop("kept", "").split(",") if path)
         snapshot = SavedSnapshot(
@@ -487,7 +507,7 @@ class Stage(
         report = Report(
             task_id=_task_id(task),
             epoch=int(texts.pop("epoch", record.epoch)),
-            generation=int(texts.pop("generation", attempt)),
+            generation=int(texts.pop("generation", generation)),
             standing=ExecutorState(standing),
             commit_index=int(texts.pop("commit", "0")),
             snapshot=snapshot if applied else None,
@@ -495,18 +515,20 @@ class Stage(
             **texts,
         )
         agent = self._agent_of(report.task_id)
-        said = e.ExecutorSaid(agent_id=agent, executor_id=report.task_id, data=encode(report))
-        self.feed(said, f"{task} {standing}")
+        event = e.ExecutorSaid(agent_id=agent, executor_id=report.task_id, data=encode(report))
+        self.feed(event, f"{task} {standing}")
 
     def do_log(self, task: str, *obstacle: str) -> None:
-        """An executor says that etcd 3.7 could go on from its member's log, or why it could not."""
-        said = encode(LogReport(task_id=_task_id(task), obstacle=" ".join(obstacle)))
+        """Report why etcd 3.7 cannot start from a member's log.  No reason means that it can."""
+        data = encode(LogReport(task_id=_task_id(task), obstacle=" ".join(obstacle)))
         agent, executor = self._agent_of(_task_id(task)), _task_id(task)
-        self.feed(e.ExecutorSaid(agent_id=agent, executor_id=executor, data=said), task)
+        self.feed(e.ExecutorSaid(agent_id=agent, executor_id=executor, data=data), task)
 
     def do_copy(self, task: str, *options: str) -> None:
-        """An executor answers the last question about its data: `copy etcd-1 revision=120`,
-        `cluster_id=c2`, `generation=7`, `seeded=2`, `down="disk full"`."""
+        """Send an executor's reply to DescribeCopy: `copy etcd-1 revision=120`.
+
+        Other options: `cluster_id=c2`, `generation=7`, `seeded=2`, `down="disk full"`.
+        """
         task_id, texts = _task_id(task), _options(options)
         question = f" describe_copy {task_id}@"
         assert any(question in short.command(x) for x in self.asked), f"{task} was not asked"
@@ -518,48 +540,53 @@ class Stage(
             seeded=int(texts.pop("seeded", "0")),
             **{"cluster_id": "c1", "sandbox": f"/sandbox/{task_id}", **texts},
         )
-        said = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))
-        self.feed(said, f"{task} has revision {report.revision}")
+        event = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))
+        self.feed(event, f"{task} has revision {report.revision}")
 
     def do_seeded(self, name: str) -> None:
-        """etcd of this member serves as a new cluster, of itself alone."""
+        """Make the member `name` serve as a new single-member cluster."""
         assert self.etcd is not None
         self.etcd.reseed(name)
 
     def do_stats(self, *names: str) -> None:
-        """These fields of /stats."""
+        """Print the named fields of /stats."""
         assert self.model is not None
-        shown = stats(self.model, self.now)
+        fields = stats(self.model, self.now)
         for name in names:
-            self.say(f"{name}: {json.dumps(shown[name])}")
+            self.say(f"{name}: {json.dumps(fields[name])}")
 
     def do_draining(self) -> None:
-        """The members whose clients a proxy would move, according to /stats."""
+        """Print the members that /stats shows as draining.  A proxy would move their clients."""
         assert self.model is not None
         names = [m["name"] for m in stats(self.model, self.now)["members"] if m["draining"]]
         self.say(f"draining: {' '.join(names) or 'none'}")
 
     def do_state(self, *options: str) -> None:
-        """The master's state: `state outstanding=2 fw-0=task-1,task-2` (with a dash before those
-        that ended: `fw-1=-etcd-2-1`); `state asked=1`, as asked for under the first
-        subscription; `state hidden`: without our own framework."""
+        """Deliver the master's state: `state outstanding=2 fw-0=task-1,task-2`.
+
+        A leading dash marks a task that has ended: `fw-1=-etcd-2-1`.  `asked=1` answers a request
+        from the first subscription.  `hidden` leaves out the scheduler's own framework.
+        """
         assert self.model is not None
-        ours = self.model.record.framework_id
-        texts = {ours: ""} if ours and "hidden" not in options else {}
+        own_id = self.model.record.framework_id
+        texts = {own_id: ""} if own_id and "hidden" not in options else {}
         texts |= _options(option for option in options if option != "hidden")
-        asked = int(texts.pop("asked", self.model.mesos.subscription_number))
+        subscription = int(texts.pop("asked", self.model.mesos.subscription_number))
         outstanding = int(texts.pop("outstanding", "0"))
         others = {name: tuple(filter(None, tasks.split(","))) for name, tasks in texts.items()}
         launches = [x for x in self.asked if isinstance(x, c.Launch)]
         labels = {task.id: dict(task.labels) for launch in launches for task in launch.tasks}
         state = make.master_state(outstanding, others, labels)
-        self.feed(e.MasterStateRead(state=state, subscription=asked))
+        self.feed(e.MasterStateRead(state=state, subscription=subscription))
 
     def do_offers(self, *agents: str) -> None:
-        """One offer from each agent: `offers a b:cpus=0.5 c:ports=31000-31000+31005-31005`,
-        `offers a:zone=z1:rack=r1` (region, zone, and an attribute), `offers a:down=600-900` (when
-        it is down for maintenance), `offers a:id=a2:name=host-z` (it has another id and another
-        name than before), `offers a:volume=etcd-1` (with that member's volume)."""
+        """Send one offer from each agent: `offers a b:cpus=0.5 c:ports=31000-31000+31005-31005`.
+
+        - `a:zone=z1:rack=r1` sets the region, the zone or an attribute.
+        - `a:down=600-900` sets a maintenance window.
+        - `a:id=a2:name=host-z` changes the agent's ID and hostname.
+        - `a:volume=etcd-1` includes that member's volume.
+        """
         offers = []
         for text in agents:
             agent, *amounts = text.split(":")
@@ -567,11 +594,11 @@ class Stage(
             options = _options(amounts)
             agent_id, name = options.pop("id", agent), options.pop("name", f"host-{agent}")
             volumes = tuple(map(self._volume_of, options.pop("volume", "").split()))
-            made = make.offer(f"{agent}-{self.count[agent]}", agent, **_amounts(options))
-            made = evolve(made, resources=(*made.resources, *volumes))
+            base = make.offer(f"{agent}-{self.count[agent]}", agent, **_offer_arguments(options))
+            base = evolve(base, resources=(*base.resources, *volumes))
             allocated = {"allocation_info": {"role": self.settings.role}}
-            resources = tuple(evolve(r, tags={**r.tags, **allocated}) for r in made.resources)
-            offers.append(evolve(made, agent_id=agent_id, hostname=name, resources=resources))
+            resources = tuple(evolve(r, tags={**r.tags, **allocated}) for r in base.resources)
+            offers.append(evolve(base, agent_id=agent_id, hostname=name, resources=resources))
         event = e.OffersReceived(offers=tuple(offers))
         self.feed(event, " ".join(offer.id for offer in offers))
 
@@ -593,8 +620,11 @@ class Stage(
         self.feed(event, task)
 
     def do_outcome(self, how: str, *words: str) -> None:
-        """The last command whose short form has all of `words` ends: done, failed, or unknown, of
-        which a change of etcd's list may be unknown-applied; `reason=...` is what etcd says."""
+        """Finish the last command whose short form contains all of `words`.
+
+        `how` is done, failed, unknown, or unknown-applied (etcd made the change, but its response
+        was lost).  `reason=...` sets the error message of a failure.
+        """
         reasons = _options(w for w in words if "=" in w)
         words = tuple(w for w in words if "=" not in w)
         command = next(x for x in reversed(self.asked) if all(w in short.command(x) for w in words))
@@ -612,14 +642,14 @@ class Stage(
         self.feed(outcome, short.command(command))
 
     def do_applied_late(self, *words: str) -> None:
-        """A change of etcd's list that nobody waits for any more is carried out after all."""
+        """Apply a membership change in etcd after the scheduler has stopped waiting for it."""
         assert self.etcd is not None
         self.etcd.apply(
             next(x for x in reversed(self.asked) if all(w in short.command(x) for w in words))
         )
 
     def do_by_hand(self, what: str, member: str, *options: str) -> None:
-        """Somebody changes etcd's list: `by-hand remove etcd-2`, `by-hand add x started`."""
+        """Change etcd's members directly: `by-hand remove etcd-2`, `by-hand add x started`."""
         assert self.etcd is not None
         entry = make.listed(
             make.member(99, "y"), id=f"id-{member}", name=member if "started" in options else ""
@@ -628,62 +658,67 @@ class Stage(
             entry = evolve(entry, learner="learner" in options)
             self.etcd.members = (*self.etcd.members, entry)
         else:
-            gone = make.member_id(member)
-            self.etcd.members = tuple(x for x in self.etcd.members if x.id != gone)
+            removed_id = make.member_id(member)
+            self.etcd.members = tuple(x for x in self.etcd.members if x.id != removed_id)
 
     def do_list(self) -> None:
-        """What etcd lists."""
+        """Print etcd's member list."""
         assert self.etcd is not None
         for entry in self.etcd.members:
             role = "learner" if entry.learner else "voter"
             self.say(f"listed: {entry.id} {role} {entry.name or 'unstarted'}")
 
     def do_probed(self, member: str, *options: str) -> None:
-        """An answer to a probe that nobody waits for any more: `probed etcd-1 leader=none`."""
+        """Deliver a late response to a probe: `probed etcd-1 leader=none`."""
         answer = Etcd((member,), _options(options)).answer(
             c.ProbeMember(member=member, client_url="")
         )
         self.feed(answer, member)
 
     def _update(self, state: str, arguments: list[str]) -> None:
-        """`running etcd-1 etcd-2`, `failed etcd-1 message="..."`, `running etcd-1 reconciled`;
-        `failed etcd-1 source=SOURCE_AGENT`: its agent alone says so."""
+        """Send a status update for each named task: `running etcd-1 etcd-2`.
+
+        Other forms are `failed etcd-1 message="..."`, `running etcd-1 reconciled`, and `failed
+        etcd-1 source=SOURCE_AGENT` for a failure that only the agent reports.
+        """
         options = _options(a for a in arguments if "=" in a)
         reconciled = "reconciled" in arguments
-        for word in arguments:
-            if "=" in word or word == "reconciled":
+        for argument in arguments:
+            if "=" in argument or argument == "reconciled":
                 continue
             self.count["uuid"] += 1
-            silent = reconciled or state in OF_THE_MASTER
+            needs_no_ack = reconciled or state in OF_THE_MASTER
             status = make.status(
-                _task_id(word),
+                _task_id(argument),
                 TaskState[state.upper()],
-                options.get("agent", self._agent_of(_task_id(word))),
-                uuid="" if silent else f"u{self.count['uuid']}",
+                options.get("agent", self._agent_of(_task_id(argument))),
+                uuid="" if needs_no_ack else f"u{self.count['uuid']}",
                 source=options.get("source", ""),
                 reason=options.get("reason", ""),
                 message=options.get("message", ""),
                 healthy={"true": True, "false": False}.get(options.get("healthy", "")),
-                data=_data({k: v for k, v in options.items() if k in OF_THE_EXECUTOR}),
+                data=_encode_status_data(
+                    {k: v for k, v in options.items() if k in OF_THE_EXECUTOR}
+                ),
             )
             self.feed(e.TaskUpdated(status=status), f"{status.task_id} {state}")
 
     def do_last_words(self, task: str, text: str = "", *refused: str) -> None:
-        """What the executor wrote last is read; `last-words etcd-1 failed REASON`: it is not."""
-        asked = [x for x in self.asked if isinstance(x, c.ReadLastWords)]
-        command = next(x for x in asked if x.status.task_id == _task_id(task))
+        """Deliver an executor's last output.  `last-words etcd-1 failed REASON` fails the read."""
+        reads = [x for x in self.asked if isinstance(x, c.ReadLastWords)]
+        command = next(x for x in reads if x.status.task_id == _task_id(task))
         if text == "failed":
             self.feed(e.CommandFailed(command=command, reason=" ".join(refused)), task)
         else:
-            said = e.LastWordsRead(member=command.member, status=command.status, text=text)
-            self.feed(said, task)
+            event = e.LastWordsRead(member=command.member, status=command.status, text=text)
+            self.feed(event, task)
 
     def do_agents_list_sandboxes(self) -> None:
-        """From here on the script answers with `sandbox`.  By default, agents refuse at once."""
+        """Let the script answer sandbox listings with `sandbox`.  By default they fail at once."""
         self.scripts_listings = True
 
     def do_sandbox(self, task: str, *entries: str) -> None:
-        """The agent lists the task's sandbox: `sandbox etcd-1 data stderr`."""
+        """Deliver the listing of a task's sandbox: `sandbox etcd-1 data stderr`."""
         self.feed(e.SandboxListed(task_id=_task_id(task), entries=entries), task)
 
     def _agent_of(self, task_id: str) -> str:
@@ -691,7 +726,7 @@ class Stage(
         owner = self.model.record.member_or_leftover_of_task(task_id)
         return "z" if owner is None else owner.agent_id
 
-    # What people look at
+    # Directives that print state
 
     def do_members(self) -> None:
         assert self.model is not None
@@ -699,7 +734,7 @@ class Stage(
             self.say(f"{short.member(member)} {member.role.value} id {member.id or 'unknown'}")
 
     def do_specs(self) -> None:
-        """What the members last launched are told of the cluster."""
+        """Print the token and the initial cluster of every task launched so far."""
         launches = [x for x in self.asked if isinstance(x, c.Launch)]
         for task in (task for launch in launches for task in launch.tasks):
             spec = MemberSpec.from_json(task.data)
@@ -720,11 +755,12 @@ class Stage(
 _STATES = {state.name.lower() for state in TaskState}
 
 
-def _options(words: Iterable[str]) -> dict[str, str]:
-    return dict(word.split("=", 1) for word in words)
+def _options(arguments: Iterable[str]) -> dict[str, str]:
+    return dict(argument.split("=", 1) for argument in arguments)
 
 
-def _amounts(options: Mapping[str, str]) -> dict[str, Any]:
+def _offer_arguments(options: Mapping[str, str]) -> dict[str, Any]:
+    """Convert the options of the `offers` directive to keyword arguments for `make.offer`."""
     scalars = ("cpus", "mem", "disk")
     amounts: dict[str, Any] = {k: float(v) for k, v in options.items() if k in scalars}
     amounts |= {k: v for k, v in options.items() if k in ("region", "zone")}
@@ -740,10 +776,10 @@ def _amounts(options: Mapping[str, str]) -> dict[str, Any]:
     return amounts
 
 
-def _task_id(word: str) -> str:
-    """`etcd-2` is short for its first task."""
-    return f"{word}-1" if re.fullmatch(r"etcd-\d+", word) else word
+def _task_id(name: str) -> str:
+    """Expand a member name such as `etcd-2` to its first task's ID.  Leave task IDs as they are."""
+    return f"{name}-1" if re.fullmatch(r"etcd-\d+", name) else name
 
 
-def _data(texts: Mapping[str, str]) -> str:
+def _encode_status_data(texts: Mapping[str, str]) -> str:
     return base64.b64encode(json.dumps(texts).encode()).decode() if texts else ""

@@ -1,4 +1,4 @@
-"""The stage's directives for backups: the target and an executor answer."""
+"""Script directives for backups.  They simulate the backup target and an executor."""
 
 from __future__ import annotations
 
@@ -17,16 +17,18 @@ from tests.cluster import backed_up
 
 
 def backup_settings(options: dict[str, str]) -> BackupSettings | None:
-    """`backups=yes`, and optionally `keep=2`, `drills=SECONDS` and `change_log=SECONDS`; all are
-    taken out."""
+    """Pop the backup options from `options`, and return their settings if `backups=yes` is set.
+
+    The other options are `keep=2`, `drills=SECONDS` and `change_log=SECONDS`.
+    """
     keep = Keep.parse(options.pop("keep", "48"))
     drills = float(options.pop("drills", "0"))
     change_log = float(options.pop("change_log", "0"))
     if not options.pop("backups", ""):
         return None
-    place = "s3://bucket/etcd"
+    target_url = "s3://bucket/etcd"
     return BackupSettings(
-        target=place,
+        target=target_url,
         tool="test",
         jitter=0.0,
         keep=keep,
@@ -43,7 +45,7 @@ def _drill(backup: str, result: str, at: float) -> Drill:
 
 
 class BackupDirectives:
-    """What a Stage is given in addition."""
+    """A mixin that adds the backup directives to Stage."""
 
     model: Model | None
     asked: list[Command]
@@ -53,25 +55,34 @@ class BackupDirectives:
         raise NotImplementedError
 
     def do_catalogue(self, *ages: str) -> None:
-        """The target is read: these backups lie there, each so many seconds old; `60@150` has
-        revision 150; `passed=60` and `failed=60,120` are the stored results of drills."""
+        """Deliver a catalogue with one backup for each age in seconds.
+
+        `60@150` gives a backup revision 150.  `passed=60` and `failed=60,120` add drill results.
+        """
         drills = [
             _drill(backed_up.name_at(float(age)), result, backed_up.READ_AT - float(age))
-            for result, _, some in (a.partition("=") for a in ages if "=" in a)
-            for age in some.split(",")
+            for result, _, drilled_ages in (a.partition("=") for a in ages if "=" in a)
+            for age in drilled_ages.split(",")
         ]
-        said, ages = " ".join(ages), tuple(a for a in ages if "=" not in a)
-        told = sorted(
-            (float(age), int(has or 9)) for age, _, has in (a.partition("@") for a in ages)
+        label = " ".join(ages)
+        ages = tuple(a for a in ages if "=" not in a)
+        ages_and_revisions = sorted(
+            (float(age), int(revision or 9))
+            for age, _, revision in (a.partition("@") for a in ages)
         )
-        made = (evolve(backed_up.manifest(backed_up.name_at(a), a), revision=r) for a, r in told)
-        found = evolve(
-            backed_up.catalogue(), backups=tuple(made), drills={one.backup: one for one in drills}
+        manifests = (
+            evolve(backed_up.manifest(backed_up.name_at(a), a), revision=r)
+            for a, r in ages_and_revisions
         )
-        self.feed(e.CatalogueRead(catalogue=found), said)
+        catalogue = evolve(
+            backed_up.catalogue(),
+            backups=tuple(manifests),
+            drills={drill.backup: drill for drill in drills},
+        )
+        self.feed(e.CatalogueRead(catalogue=catalogue), label)
 
     def do_drilled(self, result: str) -> None:
-        """The drill in progress has `passed` or `failed`."""
+        """Finish the current drill with the result `passed` or `failed`."""
         assert self.model is not None
         name = self.model.under_way(c.DrillBackup).manifest.name
         self.feed(
@@ -79,19 +90,22 @@ class BackupDirectives:
         )
 
     def do_backup_now(self) -> None:
-        """The operator asks for one."""
+        """Request a backup, as the operator."""
         self.feed(e.BackupAsked(number=1))
 
     def do_backup(self, what: str, *words: str) -> None:
-        """`backup opened` by the target; `backup moved 2`, `sent`, `failed WHY` by the executor
-        (`revision=3` to have less); `counted` by the target."""
+        """Advance the current backup by one step.
+
+        The target reports `opened` (upload prepared) and `counted` (verified).  The executor
+        reports `moved BYTES`, `failed REASON` and `sent`.  `sent revision=3` sets the revision.
+        """
         name = backed_up.name_at(0)
         if what == "opened":
             opened = e.UploadPrepared(name=name, taken_at=backed_up.READ_AT, way=backed_up.WAY)
             self.feed(opened)
         elif what == "counted":
-            counts = [x for x in self.asked if isinstance(x, c.VerifyBackup)]
-            self.feed(e.BackupVerified(manifest=counts[-1].manifest))
+            verifications = [x for x in self.asked if isinstance(x, c.VerifyBackup)]
+            self.feed(e.BackupVerified(manifest=verifications[-1].manifest))
         else:
             self._report(what, *words)
 
@@ -101,12 +115,12 @@ class BackupDirectives:
         assert isinstance(run, BackupRun)
         epoch = self.model.record.epoch
         sending = {"sent": Sending.SENT, "failed": Sending.FAILED}.get(what, Sending.UNDER_WAY)
-        said = backed_up.report(backed_up.name_at(0), sending, task_id=run.task_id, epoch=epoch)
+        report = backed_up.report(backed_up.name_at(0), sending, task_id=run.task_id, epoch=epoch)
         if what == "moved":
-            said = evolve(said, sent=int(words[0]))
+            report = evolve(report, sent=int(words[0]))
         elif what == "failed":
-            said = evolve(said, reason=" ".join(words))
+            report = evolve(report, reason=" ".join(words))
         elif words:
-            said = evolve(said, revision=int(words[0].removeprefix("revision=")))
-        event = e.ExecutorSaid(agent_id="a", executor_id=run.task_id, data=encode(said))
+            report = evolve(report, revision=int(words[0].removeprefix("revision=")))
+        event = e.ExecutorSaid(agent_id="a", executor_id=run.task_id, data=encode(report))
         self.feed(event, f"{run.member} {what} {' '.join(words)}".rstrip())

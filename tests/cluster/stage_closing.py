@@ -1,4 +1,4 @@
-"""The stage's directives for closing a cluster.  The change log's port and its folder are real."""
+"""Script directives for closing a cluster.  They use a real ChangeRecorder and directory."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from tests.cluster.stage_etcd import Etcd
 
 
 class _Watch:
-    """Sends one put for each of the stage's revisions."""
+    """A fake etcd watch that delivers one put for each new revision of the stage's etcd."""
 
     def __init__(self, stage: ClosingDirectives, after: int, take: Callable[..., None]) -> None:
         self._stage, self._after, self._take = stage, after, take
@@ -56,7 +56,7 @@ class _Watch:
 
 
 class ClosingDirectives:
-    """What a Stage is given in addition."""
+    """A mixin that adds the directives for closing and reopening to Stage."""
 
     model: Model | None
     asked: list[Command]
@@ -68,7 +68,7 @@ class ClosingDirectives:
     logged = False
     """Whether the follower's commands are carried out without a directive."""
     following: ChangeRecorder | None = None
-    """The port of the present scheduler process."""
+    """The change recorder of the current scheduler process."""
     folder: Path | None = None
     stored_backups: tuple[Manifest, ...] = ()
     target = "up"
@@ -92,7 +92,7 @@ class ClosingDirectives:
         return DirectoryTarget(self.folder)
 
     def answer_follower(self, command: FollowerCommand) -> Event:
-        """How one of the follower's commands ends."""
+        """Execute a command of the change log's follower, and return the resulting event."""
 
         def watch(
             _: Command, after: int, take: Callable[[Sequence[Revision]], None], _ttls: object
@@ -109,16 +109,17 @@ class ClosingDirectives:
         return e.CommandFailed(command=command, reason="no space left")
 
     def do_target(self, how: str) -> None:
-        """From here on it is `up`, `down`, or `mute`: it takes segments, and does not say so."""
+        """Set the backup target to `up`, `down` or `mute` (stores segments but does not
+        respond)."""
         self.target = how
 
     def do_listed(self) -> None:
-        """The backups that `backed-up` has stored are listed."""
+        """Deliver a catalogue of the backups that `backed-up` has stored."""
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
         self.feed(e.CatalogueRead(catalogue=catalogue), quiet=True)
 
     def do_backed_up(self, at_revision: str = "") -> None:
-        """The backup that was begun goes through all its steps."""
+        """Run the current backup through all its remaining steps."""
         assert self.model is not None
         assert self.etcd is not None
         run, name = self.model.backups.run, backed_up.name_at(-self.now)
@@ -137,26 +138,27 @@ class ClosingDirectives:
         self.do_listed()
 
     def do_given_logged(self, setting: str = "") -> None:
-        """Shortcut, unseen: a healthy cluster at revision 9 with a backup and its log."""
+        """Silently set up a healthy cluster at revision 9, with a backup and its change log."""
         lines, self.logged = self.lines, True
         self.play(f"given healthy backups=yes change_log=10 wall_clock=1795000000.0 {setting}")
         self.lines = lines
         self._unseen("etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2")
 
     def do_failover(self, *members: str) -> None:
-        """Another scheduler takes over, and Mesos reports these members, or all, as running."""
+        """Fail over to a new scheduler.  Mesos reports `members` (by default all) as running."""
         running = " ".join(members or ("etcd-1", "etcd-2", "etcd-3"))
         self._unseen(f"start\nrecord stored\nsubscribed fw-1\nrunning {running} reconciled\nstate")
         self.say("another scheduler has taken over")
         self.do_listed()
 
     def _unseen(self, block: str) -> None:
+        """Run the directives in `block` without output."""
         lines, self.muted = self.lines, True
         self.play(block)
         self.lines, self.muted = lines, False
 
     def do_close(self, dry_run: str = "") -> None:
-        """Asked over the admin interface; `close dry-run`."""
+        """Request that the cluster be closed.  `close dry-run` only prints the dry run."""
         assert self.model is not None
         if not dry_run:
             self.feed(e.CloseAsked(number=1))
@@ -165,7 +167,7 @@ class ClosingDirectives:
             self.say(f"dry run: {line}")
 
     def do_reopen(self, how: str = "") -> None:
-        """Asked over the admin interface; `reopen force`, `reopen dry-run`."""
+        """Request that the cluster be reopened.  Variants: `reopen force`, `reopen dry-run`."""
         assert self.model is not None
         if how != "dry-run":
             self.feed(e.ReopenAsked(number=1, force=how == "force"))
@@ -174,42 +176,42 @@ class ClosingDirectives:
             self.say(f"dry run: {line}")
 
     def do_stopped(self, unheard: str = "") -> None:
-        """etcd applies the alarm that was asked for; `stopped unheard`: its answer never comes."""
+        """Raise the requested alarm in etcd.  With `stopped unheard`, the response is lost."""
         assert self.etcd is not None
-        asked = next(x for x in reversed(self.asked) if isinstance(x, c.StopWrites))
-        self.etcd.apply(asked)
+        command = next(x for x in reversed(self.asked) if isinstance(x, c.StopWrites))
+        self.etcd.apply(command)
         if not unheard:
             revision = int(self.etcd.options.get("revision", 1))
             self.feed(e.WritesStopped(cluster_id=self.etcd.cluster, revision=revision))
 
     def do_disarmed_by_hand(self) -> None:
-        """`etcdctl alarm disarm` is run."""
+        """Clear the raised alarms, as `etcdctl alarm disarm` does."""
         assert self.etcd is not None
         self.etcd.raised = frozenset()
 
     def do_inherited_alarm(self) -> None:
-        """etcd has the alarm of another cluster, as it came with a snapshot."""
+        """Give etcd the closing alarm of another cluster, as a restored snapshot would."""
         assert self.etcd is not None
         self.etcd.raised = frozenset({closing_alarm("c0")})
 
     def do_other_site(self) -> None:
-        """What a restore would find at the target, and whether etcd takes writes."""
+        """Print what a restore would find at the target, and whether etcd accepts writes."""
         assert self.etcd is not None
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
         plan = plan_restore(RepositoryView(catalogue, ChangeLog(self._target())), Request())
         users = plan.base.users.revision if plan.base.users else "unknown"
-        found = f"revision {plan.log.last_reachable_revision(plan.base.revision)}, users {users}"
+        contents = f"revision {plan.log.last_reachable_revision(plan.base.revision)}, users {users}"
         writes = "rejects" if self.etcd.raised else "takes"
         mark = "closed" if plan.closed else "not closed"
-        self.say(f"the target has {found}, {mark}; etcd {writes} writes")
+        self.say(f"the target has {contents}, {mark}; etcd {writes} writes")
 
     def do_checked_log(self, closed: str = "") -> None:
-        """`-restore-from` has found the end of a log, which may be `closed`."""
+        """Finish the check for `-restore-from`.  `checked-log closed` finds a closed change log."""
         check = next(x for x in reversed(self.asked) if isinstance(x, c.CheckBackup))
         point = evolve(point_of(backed_up.manifest(backed_up.name_at(0))), closed=bool(closed))
         self.feed(e.BackupChecked(source=check.source, point=point))
 
     def do_last_restore(self) -> None:
-        """What the status says about it, by the stored record."""
+        """Print the description of the last restore, after encoding and decoding the record."""
         assert self.model is not None
         self.say(describe_restore(decode(encode_record(self.model.record)).restores[-1]))

@@ -1,4 +1,4 @@
-"""The stage's directives for making space in etcd."""
+"""Script directives for defragmentation."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MIB = 1024 * 1024
 
 
 class DefragDirectives:
-    """What a Stage is given in addition."""
+    """A mixin that adds the defragmentation directives to Stage."""
 
     model: Model | None
     now: float
@@ -24,13 +24,13 @@ class DefragDirectives:
         raise NotImplementedError
 
     def do_defrag(self) -> None:
-        """Asked over the admin interface, after a dry run."""
+        """Print the dry run of a defragmentation, then send the request."""
         assert self.model is not None
         for line in dry_run_of_defrag(self.model, self.now)["lines"]:
             self.say(f"dry run: {line}")
         self.feed(e.DefragAsked(number=1))
 
     def do_defragmented(self, member: str, after: str = "1") -> None:
-        """It is through with it, and of 8 MiB so many are left; its quota is 8 MiB."""
+        """Report that `member` shrank from 8 MiB, which is also its quota, to `after` MiB."""
         sizes = Defragmented(member=member, before=8 * MIB, after=int(after) * MIB, quota=8 * MIB)
         self.feed(e.MemberDefragmented(sizes=sizes), member)

@@ -1,4 +1,4 @@
-"""The stage's etcd: how members answer probes, and the list a quorum of them holds."""
+"""The fake etcd of the scripts.  It responds to probes and keeps the member list."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RECURRING = (c.ProbeMember, c.ProbeProgress, c.ListMembers, c.HashMembers)
 
 @define
 class Etcd:
-    """Numbers in `up` serve, the others refuse connections."""
+    """A fake etcd cluster.  The members named in `up` serve, and the others refuse connections."""
 
     up: tuple[str, ...] = ()
     options: dict[str, str] = field(factory=dict)
@@ -28,24 +28,24 @@ class Etcd:
     asked: int = 0
     committed: int = 10
     stuck: dict[str, int] = field(factory=dict)
-    """By member: what it had applied when it stopped to apply anything."""
+    """The applied index at which each stuck member stopped, by name."""
     cluster: str = "c1"
     seed: str = ""
-    """The member that a new cluster was grown from, with another id in it."""
+    """The member from which a new cluster was seeded.  It has a new ID in that cluster."""
     led: str = ""
-    """The last leader that anybody named, by its id."""
+    """The ID of the last leader that any member reported."""
     fsyncs: dict[str, Fsyncs] = field(factory=dict)
-    """By member: its totals."""
+    """The fsync totals of each member, by name."""
     raised: frozenset[Alarm] = frozenset()
     """The alarms that a scheduler has raised."""
 
     @classmethod
     def of_gang(cls, record: Record) -> Etcd:
-        """An etcd that lists the members of a static `--initial-cluster`."""
+        """Return a cluster of the record's members, as after a static `--initial-cluster`."""
         return cls(members=tuple(make.listed(m) for m in record.members))
 
     def become(self, up: tuple[str, ...], options: dict[str, str]) -> None:
-        """From here on these serve; who serves has told its name to the list."""
+        """Set the serving members and the options.  Those members get their names in the list."""
         self.up, self.options = up, options
         stuck = options.get("stuck", "").split(",")
         self.stuck = {name: self.stuck.get(name, self.committed) for name in stuck if name}
@@ -57,7 +57,7 @@ class Etcd:
         )
 
     def reseed(self, name: str) -> None:
-        """A new cluster, of this member alone."""
+        """Become a new cluster whose only member is `name`."""
         entry = next(x for x in self.members if x.name == name)
         self.cluster, self.seed = "c2", name
         self.members = (evolve(entry, id=self._id(name)),)
@@ -66,6 +66,7 @@ class Etcd:
         return f"seed-{name}" if name == self.seed else make.member_id(name)
 
     def answer(self, asked: Command) -> Event:
+        """Return the event with which etcd responds to one of the RECURRING commands."""
         distrusting = self.options.get("distrusts", "").split(",")
         if isinstance(asked, c.ProbeMember | c.ProbeProgress) and asked.member in distrusting:
             return e.CommandFailed(command=asked, reason="TLS: sslv3 alert certificate expired")
@@ -85,11 +86,14 @@ class Etcd:
         assert isinstance(asked, c.ProbeMember)
         return self._health(asked)
 
-    def _hashes(self, asked: c.HashMembers) -> Event:
-        """`differs=etcd-2,etcd-3`: each has data of its own; `compacted=etcd-2`: it has compacted
-        more than the others; `hashes=fail`: none gives its hash; `lost=etcd-2`: it has a lower
-        revision at the same raft index."""
-        names = [one.member for one in asked.members]
+    def _hashes(self, command: c.HashMembers) -> Event:
+        """Return the members' data hashes, which match unless an option says otherwise.
+
+        With `differs=etcd-2,etcd-3`, each of these has different data.  With `compacted=etcd-2`,
+        that member has compacted further.  With `lost=etcd-2`, it has a lower revision at the same
+        raft index.  With `hashes=fail`, every request times out.
+        """
+        names = [request.member for request in command.members]
         differs, compacted = (self.options.get(x, "").split(",") for x in ("differs", "compacted"))
         hashes = {
             name: DataHash(
@@ -102,29 +106,32 @@ class Etcd:
         }
         failures = {name: "timed out" for name in names if name not in hashes}
         lost = self.options.get("lost", "").split(",")
-        last = {name: 9 - int(name.removeprefix("etcd-")) * (name in lost) for name in hashes}
-        positions = {name: Position(revision=(at, at)) for name, at in last.items()}
+        revisions = {name: 9 - int(name.removeprefix("etcd-")) * (name in lost) for name in hashes}
+        positions = {name: Position(revision=(at, at)) for name, at in revisions.items()}
         return e.MembersHashed(
             cluster_id=self.cluster, hashes=hashes, positions=positions, failures=failures
         )
 
     def list(self) -> MemberList:
-        """`users=on`: as it is told to those who are no user; `version=3.5.0`: the cluster's."""
+        """Return the member list.
+
+        `users=on` marks it as read without a login.  `version=3.5.0` sets the cluster version.
+        """
         listing = make.listing(*self.members, cluster_id=self.options.get("cluster", self.cluster))
         refusal = REFUSAL if "users" in self.options else ""
         return evolve(listing, refusal=refusal, cluster_version=self.options.get("version", ""))
 
     def apply(self, command: Command) -> None:
-        """Change the list as `command` asks."""
+        """Apply `command` to the member list, the alarms or the leadership."""
         if isinstance(command, c.AddLearner):
-            fresh = ListedMember(
+            learner = ListedMember(
                 id=make.member_id(command.member),
                 name="",
                 peer_urls=(command.peer_url,),
                 client_urls=(),
                 learner=True,
             )
-            self.members = (*self.members, fresh)
+            self.members = (*self.members, learner)
         elif isinstance(command, c.PromoteLearner):
             self.members = tuple(
                 evolve(entry, learner=False) if entry.id == command.id else entry
@@ -140,18 +147,19 @@ class Etcd:
             self.options = {**self.options, "leader": command.member, "term": "3"}
 
     def _quorum(self) -> bool:
-        if not self.members:  # a script that shows probes and says nothing of the list
+        if not self.members:  # The script only tests probes, and has set up no member list.
             return False
         voters = [entry for entry in self.members if not entry.learner]
         return has_quorum(sum(entry.name in self.up for entry in voters), len(voters))
 
     def _health(self, probe: c.ProbeMember) -> Event:
+        """Return a member's response to a probe, as modified by the script's options."""
         if probe.member not in self.up:
             return e.CommandFailed(command=probe, reason="connection refused")
         if probe.member in self.options.get("refuses", "").split(","):
             return e.CommandFailed(command=probe, reason=REFUSAL)
         self.asked += 1
-        says = make.health(
+        health = make.health(
             probe.member,
             self._leader(),
             term=int(self.options.get("term", 2)),
@@ -164,46 +172,49 @@ class Etcd:
         )
         leader = self.options.get("leader", self.seed)
         if self.seed and leader != "none":
-            says = evolve(says, leader=self._id(leader))
-        says = evolve(says, cluster_id=self.cluster, member_id=self._id(probe.member))
-        entry = next((x for x in self.members if x.id == says.member_id), None)
+            health = evolve(health, leader=self._id(leader))
+        health = evolve(health, cluster_id=self.cluster, member_id=self._id(probe.member))
+        entry = next((x for x in self.members if x.id == health.member_id), None)
         if self.options.get("foreign") == probe.member:
-            says = evolve(says, cluster_id="c9")
+            health = evolve(health, cluster_id="c9")
         if self.options.get("learner") == probe.member or (entry is not None and entry.learner):
-            says = evolve(says, learner=True)
+            health = evolve(health, learner=True)
         if probe.member in self.options.get("follows-2", "").split(","):
-            says = evolve(says, leader=make.member_id("etcd-2"))
+            health = evolve(health, leader=make.member_id("etcd-2"))
         if self.options.get("leaderless") == probe.member:
-            says = evolve(says, leader="")
-        self.led = says.leader or self.led
-        if says.learner:  # it never campaigns, and so never forgets
-            says = evolve(says, leader=self.led)
+            health = evolve(health, leader="")
+        self.led = health.leader or self.led
+        if health.learner:  # A learner never campaigns, so it keeps reporting its last leader.
+            health = evolve(health, leader=self.led)
         if self.options.get("defragmenting") == probe.member:
-            says = evolve(says, defragmenting=True)
+            health = evolve(health, defragmenting=True)
         if self.options.get("behind") == probe.member:
-            says = evolve(says, applied_index=self.committed * 8 // 10)
+            health = evolve(health, applied_index=self.committed * 8 // 10)
         if probe.member in self.options.get("blocked", "").split(","):
-            says = evolve(says, database_blocked=True, alarms=())
+            health = evolve(health, database_blocked=True, alarms=())
         # `delay-etcd-2=300`: it takes that many milliseconds to respond.
         delay = float(self.options.get(f"delay-{probe.member}", 1)) / 1000 if probe.timed else None
         return e.MemberProbed(
-            member=probe.member, health=says, fsyncs=self._fsyncs(probe), delay=delay
+            member=probe.member, health=health, fsyncs=self._fsyncs(probe), delay=delay
         )
 
     def _fsyncs(self, probe: c.ProbeMember) -> Fsyncs | None:
-        """One fsync for each probe.  `fsync-etcd-2=300`: it takes that many milliseconds."""
+        """Count one fsync, and return the totals if `probe` asks for them.
+
+        `fsync-etcd-2=300` sets the duration of that member's fsyncs in milliseconds.
+        """
         took = float(self.options.get(f"fsync-{probe.member}", 2)) / 1000
         before = self.fsyncs.get(probe.member, Fsyncs(count=0, seconds=0.0))
         self.fsyncs[probe.member] = Fsyncs(count=before.count + 1, seconds=before.seconds + took)
         return self.fsyncs[probe.member] if probe.with_fsyncs else None
 
     def _sizes(self, member: str) -> dict[str, int]:
-        """`db=900 in-use=500` in bytes, for all; `db-etcd-2=500` for that member."""
+        """Return the database sizes in bytes: `db=900 in-use=500`, or `db-etcd-2=500` for one."""
         size = int(self.options.get(f"db-{member}", self.options.get("db", 20480)))
         return {"db_size": size, "db_size_in_use": int(self.options.get("in-use", size))}
 
     def _alarms(self) -> tuple[Alarm, ...]:
-        """Of the whole cluster: everybody names them all."""
+        """Return the alarms that the options set.  Every member reports all of them."""
         kinds = ("corrupt", "nospace")
         return tuple(
             sorted(

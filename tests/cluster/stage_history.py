@@ -1,4 +1,4 @@
-"""A stage with a history, like that of a running scheduler."""
+"""A stage that keeps an event history, as a running scheduler does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ UNIX_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class StageWithHistory(Stage):
-    """Adds the events of each step to `events`."""
+    """A stage that adds the history entries of each step to `events`."""
 
     has_own_numbers = False
     """Whether each request already has a different number."""
@@ -34,6 +34,6 @@ class StageWithHistory(Stage):
         if self.model is not None and not self.ended:
             before, at = self.model, UNIX_EPOCH + timedelta(seconds=self.now)
             step = make.CONTROLLER.step(before, event, self.now)
-            for happening in entries_of_step(self.events, event, before, step, self.now):
-                self.events.add(happening, self.now, at)
+            for entry in entries_of_step(self.events, event, before, step, self.now):
+                self.events.add(entry, self.now, at)
         super().feed(event, said, quiet)

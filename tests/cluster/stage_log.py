@@ -1,4 +1,4 @@
-"""The stage's directives for the change log in a reseed: its port and an executor answer."""
+"""Script directives for the change log in a reseed.  They simulate its adapter and an executor."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SEGMENT = "backup.log/105-110-0-0.seg"
 
 
 class LogDirectives:
-    """What a Stage is given in addition; `change_log=10` among its options turns the log on."""
+    """A mixin that adds the change log directives to Stage.  `change_log=10` enables the log."""
 
     model: Model | None
     asked: list[Command]
@@ -38,46 +38,54 @@ class LogDirectives:
         return command
 
     def do_followed(self, last: str) -> None:
-        """The follower has every revision up to this one in memory."""
+        """Report that the follower has every revision up to `last` in memory."""
         tail = TailState(after=1, last=int(last), stored=1, unstored_bytes=1, until=0, users=None)
         self.feed(e.ChangesRead(cluster_id="c1", tail=tail), last)
 
     def do_log_opened(self, last: str) -> None:
-        """The stored log continues the newest backup up to this revision."""
-        base = next(one for one in reversed(self.asked) if isinstance(one, OpenLog)).base
+        """Report that the stored log continues the newest backup up to revision `last`."""
+        base = next(
+            command for command in reversed(self.asked) if isinstance(command, OpenLog)
+        ).base
         logs = {base.name: (Extent(after=base.revision, last=int(last), since=0, until=0),)}
         self.feed(e.LogOpened(cluster_id="c1", backup=base.name, logs=logs, segments=1), last)
 
     def do_found(self, where: str, last: str, end: str = "") -> None:
-        """`found memory 130`, `found target 130`: the log extends the snapshot so far.  With
-        `found target 105 130` it goes on to 130 after a damaged segment."""
+        """Report how far the log extends the snapshot: `found memory 130`, `found target 130`.
+
+        With `found target 105 130`, a damaged segment follows 105, and the log ends at 130.
+        """
         stored = where == "target"
-        asked = self._awaited(c.FindStoredChanges if stored else c.FindChanges)
-        found = Continuation(
-            after=asked.after,
+        command = self._awaited(c.FindStoredChanges if stored else c.FindChanges)
+        continuation = Continuation(
+            after=command.after,
             last=int(last),
             end=int(end or last),
             stored=stored,
             damage=f"{SEGMENT} is damaged" if stored and end else "",
         )
-        self.feed(e.ChangesFound(cluster_id="c1", found=found), f"{where} {last} {end}".strip())
+        self.feed(
+            e.ChangesFound(cluster_id="c1", found=continuation), f"{where} {last} {end}".strip()
+        )
 
     def do_changes_published(self) -> None:
-        asked = self._awaited(c.PublishChanges)
-        self.feed(e.ChangesPublished(after=asked.after, last=asked.last, url="http://planted-key"))
+        command = self._awaited(c.PublishChanges)
+        self.feed(
+            e.ChangesPublished(after=command.after, last=command.last, url="http://planted-key")
+        )
 
     def do_extended(self, name: str, revision: str) -> None:
-        """The member's executor repeats its last report, with a snapshot of that revision."""
+        """Repeat the executor's last report, with its snapshot extended to `revision`."""
         assert self.model is not None
         report = self.model.reports[f"{name}-1"]
         assert report.snapshot is not None
-        made = evolve(report.snapshot, revision=int(revision), sha256=f"{name}+log@{revision}")
-        report = evolve(report, standing=ExecutorState.HELD, extended=made)
-        said = e.ExecutorSaid(agent_id="a", executor_id=report.task_id, data=encode(report))
-        self.feed(said, f"{name} extended to {revision}")
+        extended = evolve(report.snapshot, revision=int(revision), sha256=f"{name}+log@{revision}")
+        report = evolve(report, standing=ExecutorState.HELD, extended=extended)
+        event = e.ExecutorSaid(agent_id="a", executor_id=report.task_id, data=encode(report))
+        self.feed(event, f"{name} extended to {revision}")
 
     def do_rebuilt(self, revision: str) -> None:
-        """The backup that is being checked was extended to that revision with its log."""
+        """Report that the backup being checked was extended to `revision` with its log."""
         source = self._awaited(c.CheckBackup).source
         point = RestorePoint(
             name=source.name,
@@ -90,6 +98,6 @@ class LogDirectives:
         self.feed(e.BackupChecked(source=source, point=point), f"at {revision}")
 
     def do_segment_damaged(self) -> None:
-        """A segment of the backup that is being checked is damaged."""
+        """Report that a log segment of the backup being checked is damaged."""
         source = self._awaited(c.CheckBackup).source
         self.feed(e.BackupDamaged(source=source, name=SEGMENT, reason="is damaged"), SEGMENT)

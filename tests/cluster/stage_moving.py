@@ -1,4 +1,4 @@
-"""The stage's directives for members outside: a cluster that is taken in, or let go."""
+"""Script directives for external members: adopting a cluster, and moving one out of Mesos."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from tests.cluster.stage_etcd import Etcd
 
 
 def listed(name: str) -> ListedMember:
+    """Return the entry of the external voter `name` in etcd's member list."""
     return ListedMember(
         id=make.member_id(name),
         name=name,
@@ -27,7 +28,7 @@ def listed(name: str) -> ListedMember:
 
 
 def found(entry: ListedMember, leader: str = "", runs: str = "3.5.30") -> FoundMember:
-    """A member that serves, as it is found."""
+    """Return a serving external member, as the discovery for -adopt reports it."""
     return FoundMember(
         id=entry.id,
         name=entry.name,
@@ -39,7 +40,7 @@ def found(entry: ListedMember, leader: str = "", runs: str = "3.5.30") -> FoundM
 
 
 class MovingDirectives:
-    """What a Stage is given in addition."""
+    """A mixin that adds the directives for adoption and move-out to Stage."""
 
     model: Model | None
     etcd: Etcd | None
@@ -56,7 +57,7 @@ class MovingDirectives:
         raise NotImplementedError
 
     def do_given_outside(self, *names: str) -> None:
-        """Shortcut, unseen: a cluster of these was taken in a moment ago, and the first leads."""
+        """Silently adopt a cluster of the external members `names`.  The first is the leader."""
         self.muted = True
         urls = ",".join(f"http://{name}:2379" for name in names)
         for line in (
@@ -73,12 +74,14 @@ class MovingDirectives:
         self.say(short.record(self.model.record))
 
     def do_outside(self, *words: str) -> None:
-        """The cluster that -adopt names is looked at: `outside a b c`, of which the first leads;
-        `silent=b`, `learner=b`, `runs=3.4.23`, `election-timeout=5000`; what was measured:
-        `quota=BYTES`, `v2=in_use`, `unmeasured=WHY`, `peer_refusal=WHY`; `token=t` with
-        authentication."""
-        names = [word for word in words if "=" not in word]
-        options = dict(word.split("=", 1) for word in words if "=" in word)
+        """Report the cluster that -adopt names: `outside a b c`.  The first member is the leader.
+
+        Options for members: `silent=b`, `learner=b`, `runs=3.4.23`, `election-timeout=5000`.
+        Measurements: `quota=BYTES`, `v2=in_use`, `unmeasured=WHY`, `peer_refusal=WHY`.  `token=t`
+        enables authentication.
+        """
+        names = [argument for argument in words if "=" not in argument]
+        options = dict(argument.split("=", 1) for argument in words if "=" in argument)
         silent, learner = options.pop("silent", ""), options.pop("learner", "")
         runs, token = options.pop("runs", "3.5.30"), options.pop("token", "")
         measured: dict[str, Any] = {
@@ -102,23 +105,23 @@ class MovingDirectives:
         self.feed(e.OutsidersFound(cluster=cluster), " ".join(words))
 
     def do_move_in(self) -> None:
-        """Asked over the admin interface."""
+        """Request a move-in, as the operator."""
         self.feed(e.MoveInAsked(number=1))
 
     def do_move_out(self, member: str = "") -> None:
-        """Asked over the admin interface, after a dry run: `move-out x=http://x:2380`."""
+        """Print the dry run of a move-out, then send the request: `move-out x=http://x:2380`."""
         assert self.model is not None
         for line in dry_run_of_move_out(self.model, member, self.now)["lines"]:
             self.say(f"dry run: {line}")
         self.feed(e.MoveOutAsked(number=1, member=member), member)
 
     def do_command(self) -> None:
-        """What the operator is to run outside."""
+        """Print the command with which the operator starts the external member."""
         assert self.model is not None
         self.say(f"command: {external_start_command(self.model)}")
 
     def do_started_outside(self, name: str) -> None:
-        """He has: it is up, and has told its name and addresses."""
+        """Start the external member `name`, which publishes its name and URLs."""
         assert self.etcd is not None
         self.etcd.members = tuple(
             evolve(listed(name), id=entry.id, learner=entry.learner)

@@ -1,4 +1,4 @@
-"""The stage's directives for restoring: the backup's reader and the member's executor answer."""
+"""Script directives for restores.  They simulate the backup reader and an executor."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TARGET = "s3://bucket/etcd"
 
 
 def restore_settings(options: dict[str, str]) -> RestoreSettings:
-    """`restore-from=latest`, `restore-policy=auto` and `older=yes`; all are taken out."""
+    """Pop `restore-from=latest`, `restore-policy=auto` and `older=yes`, and return the settings."""
     text = options.pop("restore-from", "")
     return RestoreSettings(
         source=Source.parse(text, TARGET, "c") if text else None,
@@ -30,7 +30,7 @@ def restore_settings(options: dict[str, str]) -> RestoreSettings:
 
 
 class RestoreDirectives:
-    """What a Stage is given in addition."""
+    """A mixin that adds the restore directives to Stage."""
 
     model: Model | None
     asked: list[Command]
@@ -44,26 +44,27 @@ class RestoreDirectives:
         raise NotImplementedError
 
     def _check(self) -> c.CheckBackup:
+        """Return the most recent CheckBackup command."""
         return next(x for x in reversed(self.asked) if isinstance(x, c.CheckBackup))
 
     def do_restore(self, source: str = "latest", older: str = "") -> None:
-        """Asked over the admin interface."""
+        """Request a restore, as the operator."""
         self.feed(e.RestoreAsked(number=1, source=source, older=bool(older)), source)
 
     def do_set_back(self, source: str = "latest", older: str = "") -> None:
-        """The same of a living cluster; a number is the age of a backup."""
+        """Request a rollback of a running cluster.  A numeric `source` is a backup's age."""
         name = backed_up.name_at(float(source)) if source.isdecimal() else source
-        asked = e.RestoreAsked(number=1, source=name, older=bool(older), over_living=True)
-        self.feed(asked, f"{source}, over the living")
+        request = e.RestoreAsked(number=1, source=name, older=bool(older), over_living=True)
+        self.feed(request, f"{source}, over the living")
 
     def do_restore_dry_run(self, source: str = "latest", over_living: str = "") -> None:
         assert self.model is not None
-        told = {"over_living": bool(over_living), "now": self.now}
-        for line in dry_run_of_restore(self.model, source, **told)["lines"]:
+        options = {"over_living": bool(over_living), "now": self.now}
+        for line in dry_run_of_restore(self.model, source, **options)["lines"]:
             self.say(f"dry run: {line}")
 
     def do_checked(self, age: str = "0", revision: str = "9") -> None:
-        """The backup of that age was read back, and is sound."""
+        """Report that the backup that is `age` seconds old is intact."""
         name, taken_at = backed_up.name_at(float(age)), backed_up.READ_AT - float(age)
         point = RestorePoint(
             name=name, revision=int(revision), taken_at=taken_at, size=3, sha256="ab"
@@ -73,27 +74,30 @@ class RestoreDirectives:
         self.feed(e.BackupChecked(source=source, point=point), name)
 
     def do_damaged(self, age: str = "0") -> None:
-        """The backup of that age was read back, and is not what it should be."""
+        """Report that the backup that is `age` seconds old is damaged."""
         name = backed_up.name_at(float(age))
         reason = "is damaged: it does not end in its own hash"
         event = e.BackupDamaged(source=self._check().source, name=name, reason=reason)
         self.feed(event, name)
 
     def do_lent(self, sha256: str = "") -> None:
-        """There is an address; of a data directory it may be another snapshot than before."""
-        lending = next(x for x in reversed(self.asked) if isinstance(x, c.PublishSnapshot))
-        point = evolve(lending.point, sha256=sha256) if sha256 else lending.point
+        """Report that the snapshot has a download URL.
+
+        `sha256` changes its hash, which can happen when the source is a data directory.
+        """
+        command = next(x for x in reversed(self.asked) if isinstance(x, c.PublishSnapshot))
+        point = evolve(command.point, sha256=sha256) if sha256 else command.point
         self.feed(e.SnapshotPublished(point=point, url="http://planted-key"))
 
     def do_fetched(self, name: str, epoch: str = "") -> None:
-        """The member's executor says that it has the snapshot."""
+        """Report that the member's executor has downloaded the snapshot."""
         assert self.model is not None
         record = self.model.record
         attempt = record.reseed or record.restore
         assert attempt is not None
         assert attempt.point is not None
         point, task = attempt.point, f"{name}-1"
-        taken = SavedSnapshot(
+        snapshot = SavedSnapshot(
             sha256=point.sha256, size=3, revision=point.revision, applied_index=0, path="p"
         )
         report = Report(
@@ -101,13 +105,13 @@ class RestoreDirectives:
             epoch=int(epoch.removeprefix("epoch=") or record.epoch),
             generation=attempt.generation,
             standing=ExecutorState.HELD,
-            snapshot=taken,
+            snapshot=snapshot,
         )
-        said = e.ExecutorSaid(agent_id="a", executor_id=task, data=encode(report))
-        self.feed(said, f"{name} fetched")
+        event = e.ExecutorSaid(agent_id="a", executor_id=task, data=encode(report))
+        self.feed(event, f"{name} fetched")
 
     def do_restored(self, name: str) -> None:
-        """etcd of this member serves as a new cluster, of itself alone."""
+        """Make the member `name` serve as a new single-member cluster."""
         assert self.model is not None
         member = self.model.record.member(name)
         assert member is not None

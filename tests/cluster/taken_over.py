@@ -1,7 +1,7 @@
-"""A small world around the controller in which one scheduler may die at any write of the record.
+"""A small simulation around the controller, in which the scheduler can crash at any save.
 
-What is under way waits in a queue, in order, until `settle` lets it happen.  Who answers what, and
-what must hold, is a world's own to say.
+Pending events wait in a queue until `settle` delivers them in order.  A subclass of World defines
+the responses to commands and the invariants.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from tests.cluster import make
 
 MOST_STEPS = 5000
 ALONE = make.master_state(others={"fw-1": ()})
-"""What the master shows of frameworks: ours."""
+"""A master's state that lists only the scheduler's own framework."""
 
 
 @define
 class Crash:
-    """The scheduler dies at its n-th save from now, which is stored or not."""
+    """A scheduler crash at save number `saves` from now.  `stored` is whether that save lands."""
 
     saves: int
     stored: bool
@@ -35,11 +35,11 @@ class Crash:
 
 @define(kw_only=True)
 class World:
-    """One cluster and its schedulers, one after the other."""
+    """One cluster and its successive schedulers."""
 
     settings: Settings
     crash: Crash | None = None
-    """None again once it has happened."""
+    """The planned crash.  It is reset to None once it has happened."""
     now: float = 0.0
     queue: deque[Event] = field(factory=deque)
     wake_at: float | None = 0.0
@@ -48,12 +48,12 @@ class World:
     records: list[Record] = field(factory=list)
 
     def start(self) -> None:
-        """Another scheduler process."""
+        """Start a new scheduler process, and drop the pending events."""
         self.model = make.CONTROLLER.start(self.settings)
         self.queue = deque([e.TimerFired()])
 
     def settle(self, until: Callable[[Model], bool], steps: int = MOST_STEPS) -> bool:
-        """Whether `until` comes to hold within a bounded number of steps."""
+        """Run at most `steps` steps until the condition `until` holds.  Return whether it does."""
         for _ in range(steps):
             if until(self.model):
                 return True
@@ -66,6 +66,7 @@ class World:
         return until(self.model)
 
     def _take(self, event: Event) -> None:
+        """Run one controller step, queue the responses to its commands, and check invariants."""
         step = make.CONTROLLER.step(self.model, event, self.now)
         if step.save is not None and self._dies(step.save):
             self.start()
@@ -76,16 +77,16 @@ class World:
         self.check()
 
     def _dies(self, record: Record) -> bool:
-        """Whether this save is the last that its scheduler asks for; stored, unless it says not."""
+        """Store `record`, unless a crash loses it.  Return whether the scheduler crashes now."""
         if self.crash is not None:
             self.crash.saves -= 1
-        last = self.crash if self.crash is not None and self.crash.saves == 0 else None
-        if last is None or last.stored:
+        due_crash = self.crash if self.crash is not None and self.crash.saves == 0 else None
+        if due_crash is None or due_crash.stored:
             self.stored = record
             self.records.append(record)
-        if last is not None:
+        if due_crash is not None:
             self.crash = None
-        return last is not None
+        return due_crash is not None
 
     def _answers(self, command: Command) -> list[Event]:
         match command:
@@ -98,28 +99,28 @@ class World:
             case _:
                 return self.answers(command)
 
-    # A world's own
+    # Hooks for subclasses
 
     def happens(self) -> Event | None:
-        """What the outside does by itself now, before anything else; None: nothing."""
+        """Return an external event to deliver before the queued ones, or None."""
         return None
 
     def answers(self, command: Command) -> list[Event]:
-        """What `command` leads to."""
+        """Return the events that result from `command`."""
         raise NotImplementedError
 
     def check(self) -> None:
-        """What must hold after every step."""
+        """Assert the invariants.  This runs after every step."""
         raise NotImplementedError
 
 
 def identity(name: str) -> str:
-    """etcd's id of a member that was grown into a cluster of its own."""
+    """Return the etcd ID that the member `name` has as the seed of a new cluster."""
     return f"seed-{name}"
 
 
 def alone(name: str, cluster: str, peer_url: str, client_url: str) -> MemberList:
-    """What a cluster of this member alone lists."""
+    """Return the member list of a cluster whose only member is the seed `name`."""
     entry = ListedMember(
         id=identity(name),
         name=name,

@@ -16,7 +16,7 @@ def test_every_finding_and_event_is_explained():
     assert sorted(ADVICE.events) == sorted(kind.value for kind in HistoryKind)
 
 
-def test_reasons_with_advice_exist_and_have_it_once():
+def test_advice_names_only_existing_reasons_and_each_only_once():
     names = [*ADVICE.reasons, *(name for finding in ADVICE.findings for name in finding.reasons)]
     assert sorted(names) == sorted({*names} & {str(code) for code in Code})
 

@@ -1,4 +1,4 @@
-"""Agents on which members fail come last, each time for longer, and none if nothing works."""
+"""Agents on which members fail are chosen last, for longer after each failure."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ def after(*failures: tuple[float, Failure]) -> dict[str, AgentFailures]:
         ([(0.0, Failure.MEMBER)], 300.0, False),
         ([(0.0, Failure.LAUNCH)], 300.0, True),
         ([(0.0, Failure.ADDITION)], 300.0, False),
-        # In a row: twice as long each time, up to the most.
+        # Each consecutive failure doubles the backoff, up to the maximum.
         ([(0.0, Failure.MEMBER), (10.0, Failure.MEMBER)], 610.0, True),
         ([(0.0, Failure.LAUNCH), (10.0, Failure.MEMBER)], 610.0, True),
         ([(0.0, Failure.LAUNCH)] * 3, 1000.0, True),
-        # What etcd would not take is not held against the agent.
+        # An addition that etcd rejects does not count as the agent's failure.
         ([(0.0, Failure.MEMBER), (10.0, Failure.ADDITION)], 310.0, False),
         ([(0.0, Failure.ADDITION)] * 5, 300.0, False),
-        # What was long ago is forgotten.
+        # Old failures are forgotten.
         ([(0.0, Failure.MEMBER), (1299.0, Failure.MEMBER)], 1899.0, True),
         ([(0.0, Failure.MEMBER), (1300.0, Failure.MEMBER)], 1600.0, False),
     ],
 )
-def test_how_long_and_how_strongly(
+def test_the_backoff_depends_on_the_kind_and_number_of_failures(
     failures: list[tuple[float, Failure]], until: float, avoided: bool
 ) -> None:
     agent_failures = after(*failures)
@@ -45,8 +45,7 @@ def test_how_long_and_how_strongly(
         assert ("a" in avoided_at(agent_failures, moment)) is (still and avoided)
 
 
-def test_only_the_agents_that_failed() -> None:
-    """Others keep what they have."""
+def test_a_failure_does_not_change_the_backoff_of_other_agents() -> None:
     agent_failures = back_off_from(
         after((0.0, Failure.MEMBER)), {"b": frozenset()}, Failure.LAUNCH, SETTINGS, 10.0
     )

@@ -1,4 +1,4 @@
-"""New members that fail one after the other are tried ever more slowly, and never given up."""
+"""Adding a member is retried with a growing backoff, and is never abandoned."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ SETTINGS = make.settings(retry_first=2.0, retry_most=100.0)
 
 
 def waits(count: int, lasting: float) -> list[float]:
-    """How long is waited after each of `count` failures, of attempts that last so long."""
+    """Return the wait after each of `count` failed attempts that last `lasting` seconds."""
     attempts, now, found = AddAttempts(), 1000.0, []
     for _ in range(count):
         attempts = attempts.after_failure(Reason(Code.ALL_MEMBERS_DIED), SETTINGS, now)
@@ -19,17 +19,16 @@ def waits(count: int, lasting: float) -> list[float]:
     return found
 
 
-def test_the_waits_grow_up_to_the_most() -> None:
-    """One failure says little: the attempt after it is made at once."""
+def test_the_retry_delay_doubles_up_to_the_maximum() -> None:
+    """A single failure means little, so the first retry is immediate."""
     assert waits(9, lasting=1.0) == [0, 2, 4, 8, 16, 32, 64, 100, 100]
 
 
-def test_they_do_not_end() -> None:
-    """Also after years of failures."""
+def test_retries_continue_after_thousands_of_failures() -> None:
     assert waits(2000, lasting=1.0)[-1] == 100
 
 
-def test_what_was_long_ago_does_not_count() -> None:
-    """Failures are in a row when one follows soon after the wait for the last."""
+def test_old_failures_do_not_increase_the_retry_delay() -> None:
+    """A failure is consecutive only if it comes soon after the previous wait has ended."""
     assert waits(3, lasting=99.0) == [0, 2, 4]
     assert waits(3, lasting=100.0) == [0, 0, 0]

@@ -35,7 +35,7 @@ def test_each_seed_starts_above_all_earlier_clusters(recoveries: list[tuple[floa
 
 
 @pytest.mark.parametrize("clock", [0.0, NOW - YEAR, NOW + 1000 * YEAR])
-def test_a_wrong_clock_or_a_damaged_index_does_no_harm(clock: float) -> None:
+def test_the_seed_index_stays_in_range_despite_a_wrong_clock_or_index(clock: float) -> None:
     assert RAISED + 500 < seed_index(clock, (RAISED, 2**64 - 1)) < 2**53
 
 
@@ -64,7 +64,7 @@ def test_a_learner_needs_most_entries_since_the_seed(
         ("token=t", ("--auth-token=jwt,priv-key=/k,sign-method=HS256",), "http://newer/e", False),
     ],
 )
-def test_other_executors_are_a_finding_with_simple_tokens(
+def test_outdated_executors_are_a_finding_with_simple_tokens(
     auth: str, options: tuple[str, ...], executor: str, warned: bool
 ) -> None:
     stage = Stage()

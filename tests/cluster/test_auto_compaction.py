@@ -1,4 +1,4 @@
-"""For how long members keep history: what etcd is told, and by which scheduler's word."""
+"""The auto-compaction options that members get, and which scheduler's flag decides them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ tick 5"""
 
 
 def options(stage: Stage) -> list[tuple[str, ...]]:
-    """Those that each etcd launched so far is started with."""
+    """Return the etcd options of each task launched so far."""
     launches = [asked for asked in stage.asked if isinstance(asked, Launch)]
     tasks = [task for launch in launches for task in launch.tasks]
     return [MemberSpec.from_json(task.data).options for task in tasks]
@@ -36,7 +36,7 @@ def healthy(*flags: str) -> Stage:
 
 
 def started_again(stage: Stage, *flags: str) -> Stage:
-    """By another scheduler, with the record as it is."""
+    """Let a new scheduler with `flags` take over the stored record."""
     names = "etcd-1 etcd-2 etcd-3"
     stage.play(f"start size=3 {' '.join(flags)}\nrecord stored\nsubscribed fw-1\nrunning {names}")
     stage.play("tick 5")
@@ -45,15 +45,15 @@ def started_again(stage: Stage, *flags: str) -> Stage:
     return stage
 
 
-def test_members_of_a_new_cluster_keep_an_hour():
-    """Also those that come later."""
+def test_members_of_a_new_cluster_keep_an_hour_of_history():
+    """This includes members that are added later."""
     stage = healthy()
     stage.play(REPLACES_ETCD_3)
     assert options(stage) == [HOUR] * 4
 
 
-def test_a_cluster_on_record_keeps_its_history_until_it_is_told():
-    """It was begun by a scheduler that knew nothing of this."""
+def test_an_existing_cluster_gets_no_auto_compaction_by_default():
+    """Its record was written by a scheduler version without this setting."""
     stage = healthy('auto_compaction="\\"0\\""')
     assert stage.stored is not None
     assert b'"auto_compaction": "0"' in encode(stage.stored)
@@ -62,14 +62,13 @@ def test_a_cluster_on_record_keeps_its_history_until_it_is_told():
     assert options(stage) == [()] * 4
 
 
-def test_the_flag_counts_for_whoever_takes_over():
-    """Given once, it is on record."""
+def test_the_flag_is_stored_and_applies_to_later_schedulers():
     stage = started_again(healthy(), 'auto_compaction="\\"30m\\""')
     started_again(stage).play(REPLACES_ETCD_3)
     assert options(stage) == [*[HOUR] * 3, HALF]
 
 
-def test_ones_own_options_come_last():
-    """So that they would count, whatever ours are."""
+def test_the_operators_etcd_options_come_last():
+    """That way they override the scheduler's options."""
     stage = healthy("etcd_options='[\"--snapshot-count=7\"]'")
     assert options(stage) == [(*HOUR, "--snapshot-count=7")] * 3

@@ -133,7 +133,7 @@ class Site(Stage):
         return "; ".join(str(item.reason) for item in found if item.kind.value == "backup")
 
     def repairs(self, why):
-        """The fault is reported, and exactly one backup ends it."""
+        """Assert that the fault `why` is reported and one backup fixes it.  Return the plan."""
         assert why in self.finding
         assert any(why in text for text in self.warnings)
         self.play("backed-up")
@@ -290,7 +290,7 @@ def test_a_wrong_private_key_is_reported_without_a_backup(site):
 
 
 @pytest.mark.parametrize("new_url", [False, True])
-def test_a_closed_cluster_is_stored_again(site, new_url):
+def test_a_closed_cluster_is_backed_up_again_if_its_backups_are_missing(site, new_url):
     site.begin()
     site.play("close\nstopped\ntick 5")
     shutil.rmtree(site.root / "backups")
@@ -371,7 +371,7 @@ def test_another_frameworks_backups_are_not_counted(site):
 
 
 def calls_while_idle(site):
-    """How many functions a few seconds with a status each call."""
+    """Count the profiler's events in eight idle seconds, with one status read per second."""
     calls = []
     sys.setprofile(lambda *_: calls.append(None))
     try:

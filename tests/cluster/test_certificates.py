@@ -1,4 +1,4 @@
-"""Whose key is signed, and what the certificate says."""
+"""Which members get certificates, what these contain, and how a cluster moves to TLS."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.cluster.stage import Stage
 
 @pytest.fixture
 def stage() -> Stage:
-    """A healthy cluster with TLS, whose certificates are good for a month."""
+    """Return a healthy cluster with TLS, whose certificates are valid for a month."""
     stage = Stage()
     stage.play("given connected")
     tls = TlsSettings(lifetime=30 * DAY)
@@ -36,14 +36,14 @@ def stage() -> Stage:
 
 
 def asks(stage, task, executor=""):
-    """The step that follows when `executor` asks for a certificate for `task`."""
+    """Return the event and the step in which `executor` requests a certificate for `task`."""
     request = CertificateRequest(task_id=task, epoch=1, public_key="PEM")
     said = e.ExecutorSaid(agent_id="a", executor_id=executor or task, data=encode(request))
     return said, make.CONTROLLER.step(stage.model, said, stage.now)
 
 
-def test_a_member_is_certified_for_where_it_is(stage) -> None:
-    """By the record, whatever the executor may say."""
+def test_a_certificate_names_the_members_address_and_hostname(stage) -> None:
+    """Both come from the record, not from the executor."""
     _, step = asks(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]
     member = stage.model.record.member("etcd-2")
@@ -54,8 +54,7 @@ def test_a_member_is_certified_for_where_it_is(stage) -> None:
     assert sign.contents.user == ""
 
 
-def test_it_is_certified_for_where_dns_has_it(stage) -> None:
-    """The domain, and what is directly below it."""
+def test_a_certificate_names_the_dns_domain_and_its_wildcard(stage) -> None:
     tls = TlsSettings(lifetime=DAY, domain="etcd-c.mesos")
     stage.model = evolve(stage.model, settings=evolve(stage.model.settings, tls=tls))
     _, step = asks(stage, "etcd-2-1")
@@ -78,8 +77,9 @@ def test_it_is_certified_for_where_dns_has_it(stage) -> None:
         ),
     ],
 )
-def test_nobody_gets_the_certificate_of_another(stage, task, executor, said) -> None:
-    """And whoever looks at the events sees that somebody tried."""
+def test_a_certificate_request_for_a_foreign_task_is_refused_and_logged(
+    stage, task, executor, said
+) -> None:
     event, step = asks(stage, task, executor)
     assert not [c for c in step.commands if isinstance(c, SignCertificate)]
     told = history_of(event, stage.model, step, stage.now)
@@ -87,8 +87,10 @@ def test_nobody_gets_the_certificate_of_another(stage, task, executor, said) -> 
 
 
 @pytest.mark.parametrize(("left", "renew_after"), [(3 * DAY, DAY), (60.0, 30.0), (-5.0, 30.0)])
-def test_it_is_renewed_after_a_third_of_its_life(stage, left, renew_after) -> None:
-    """Of what is left, as an authority may expire sooner; not ever faster until it does."""
+def test_a_certificate_is_renewed_after_a_third_of_its_remaining_life(
+    stage, left, renew_after
+) -> None:
+    """The CA may expire sooner.  A minimum interval prevents ever faster renewals until then."""
     until = stage.model.unix_time(stage.now) + left
     signed = e.CertificateSigned(task_id="etcd-1-1", certificate="c", authorities="a", until=until)
     step = make.CONTROLLER.step(stage.model, signed, stage.now)
@@ -98,8 +100,8 @@ def test_it_is_renewed_after_a_third_of_its_life(stage, left, renew_after) -> No
     assert (sent.executor_id, order.renew_after) == ("etcd-1-1", pytest.approx(renew_after))
 
 
-def test_a_scheduler_that_lacks_the_authority_does_not_touch_the_cluster(stage) -> None:
-    """Members would not answer it, and must not be taken for dead."""
+def test_a_scheduler_without_the_ca_exits_if_the_cluster_uses_tls(stage) -> None:
+    """The members would reject its probes, and it must not declare them dead."""
     record = stage.model.record
     model = make.CONTROLLER.start(make.settings())
     model = make.CONTROLLER.step(model, e.TimerFired(), 0.0).model
@@ -109,8 +111,8 @@ def test_a_scheduler_that_lacks_the_authority_does_not_touch_the_cluster(stage) 
     assert "-ca-cert-file" in end.reason
 
 
-def test_members_are_told_of_tls_only_where_there_is_any(stage) -> None:
-    """Executors of before refuse what they do not know."""
+def test_the_member_spec_has_tls_fields_only_if_tls_is_on(stage) -> None:
+    """Older executors reject unknown fields."""
     plain = Stage()
     plain.play("given started")
     for one, secure in ((stage, True), (plain, False)):
@@ -122,13 +124,12 @@ def test_members_are_told_of_tls_only_where_there_is_any(stage) -> None:
 
 
 def newcomer(record, tls):
-    """How a member is added now: its scheme, and whether it has a certificate beside that."""
+    """Return the scheme and the `certified` flag that a new member would get."""
     member = with_launch_tls(record.members[0], record, make.settings(tls=tls))
     return member.scheme, member.certified
 
 
-def test_new_members_speak_what_all_others_can_reach(stage) -> None:
-    """TLS alone only once nobody is without a certificate."""
+def test_new_members_are_tls_only_once_all_members_have_certificates(stage) -> None:
     record, tls = stage.model.record, TlsSettings(lifetime=DAY)
     plain = evolve(record, members=tuple(evolve(m, scheme="http") for m in record.members))
     assert newcomer(plain, tls) == ("http", True)
@@ -140,8 +141,8 @@ def test_new_members_speak_what_all_others_can_reach(stage) -> None:
     assert newcomer(certified, evolve(tls, optional=True)) == ("http", True)
 
 
-def test_another_authority_is_something_new_for_members(stage) -> None:
-    """A rollout brings it to them, also when only the one that signs has changed."""
+def test_a_change_of_ca_makes_members_outdated(stage) -> None:
+    """A rollout then updates them, even if only the signing CA has changed."""
 
     def outdated_with(*authorities):
         tls = TlsSettings(lifetime=DAY, authorities=authorities)
@@ -151,8 +152,8 @@ def test_another_authority_is_something_new_for_members(stage) -> None:
     assert outdated_with("old", "new")["etcd-1"] == ("authority none -> old new",)
 
 
-def test_an_authority_that_expires_soon_is_found(stage) -> None:
-    """Long before members' certificates get shorter, however long the scheduler has run."""
+def test_a_ca_that_expires_soon_is_a_finding(stage) -> None:
+    """It appears in a running scheduler, long before members' certificates get shorter."""
     left = 70 * DAY
     tls = TlsSettings(lifetime=30 * DAY, until=stage.model.unix_time(stage.now) + left)
     model = evolve(stage.model, settings=evolve(stage.model.settings, tls=tls))
@@ -162,8 +163,8 @@ def test_an_authority_that_expires_soon_is_found(stage) -> None:
         assert [one.kind.value for one in said] == kinds
 
 
-def test_a_member_outside_can_reach_those_that_speak_tls_alone(stage) -> None:
-    """On the way to TLS others still speak in the clear, and take one with a certificate, too."""
+def test_an_external_member_needs_https_if_any_member_is_tls_only(stage) -> None:
+    """During a move to TLS the others still use plain HTTP, but they also accept TLS."""
     first, *others = stage.model.record.members
     others = [evolve(member, scheme="http", certified=True) for member in others]
     model = evolve(stage.model, record=evolve(stage.model.record, members=(first, *others)))
@@ -172,8 +173,8 @@ def test_a_member_outside_can_reach_those_that_speak_tls_alone(stage) -> None:
 
 
 @pytest.mark.parametrize("tls", [TlsSettings(lifetime=DAY), None])
-def test_a_rebuilt_record_says_who_has_a_certificate(tls) -> None:
-    """In the middle of a change-over.  A scheduler without one asks members in the clear."""
+def test_a_rebuilt_record_knows_which_members_have_certificates(tls) -> None:
+    """The cluster is moving to TLS.  A scheduler without a CA contacts members over HTTP."""
     stage, gang = Stage(), "etcd-1 etcd-2 etcd-3"
     stage.settings = make.settings(tls=TlsSettings(lifetime=DAY, optional=True))
     for line in ("start", "record none", "subscribed fw-1", "state", "offers a b c"):
@@ -188,9 +189,11 @@ def test_a_rebuilt_record_says_who_has_a_certificate(tls) -> None:
     assert [m.certified for m in stage.model.record.members] == [tls is not None] * 3
 
 
-def test_a_scheduler_without_certificates_does_not_end_the_way_to_tls() -> None:
-    """Members took clients with TLS and without when a standby without the files took over for a
-    while.  The last rollout still leaves them with TLS alone."""
+def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> None:
+    """A standby without the CA files is active for a while, when TLS is still optional.
+
+    The final rollout must still make the members TLS-only.
+    """
     stage, tls = Stage(), TlsSettings(lifetime=DAY, optional=True)
     gang = "etcd-1 etcd-2 etcd-3"
     stage.settings = make.settings(tls=tls)
@@ -207,9 +210,11 @@ def test_a_scheduler_without_certificates_does_not_end_the_way_to_tls() -> None:
 
 
 @pytest.mark.parametrize("optional", [True, False])
-def test_a_rollout_stops_where_others_want_tls_alone_or_not(optional: bool) -> None:
-    """A standby takes over in the middle, whose flags are for the pass before, or the next one.  It
-    neither takes TLS back, nor cuts clients off that have none yet."""
+def test_a_rollout_stops_if_the_next_scheduler_differs_in_tls_optional(optional: bool) -> None:
+    """A standby takes over with the flags of the previous or the next stage of the move to TLS.
+
+    It must neither undo TLS nor cut off clients that do not use TLS yet.
+    """
     stage, tls = Stage(), TlsSettings(lifetime=DAY, optional=optional)
     gang = "etcd-1 etcd-2 etcd-3"
     stage.play("given healthy")
@@ -224,7 +229,7 @@ def test_a_rollout_stops_where_others_want_tls_alone_or_not(optional: bool) -> N
 
 
 def test_a_certificate_that_cannot_be_signed_is_a_finding(stage) -> None:
-    """Its member waits for it; the next one that is signed ends it."""
+    """The member keeps waiting.  The next successful signing clears the finding."""
     _, step = asks(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]
     failed = e.CommandFailed(command=sign, reason="permitted subtree violation")

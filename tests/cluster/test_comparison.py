@@ -1,4 +1,4 @@
-"""What hashes and positions prove."""
+"""Comparing the members' hashes and revisions to find those whose data differs."""
 
 import pytest
 

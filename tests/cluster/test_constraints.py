@@ -20,7 +20,7 @@ def agent(hostname: str = "h", region: str = "", zone: str = "", **attributes: s
 
 
 def admits(text: str, one: Offer, *placed: Offer) -> bool:
-    """Whether the constraints of `text` allow a member on the agent beside those placed."""
+    """Return whether the constraints in `text` allow the agent, given the `placed` members."""
     return first_violated(parse(text), one, placed) is None
 
 
@@ -39,7 +39,7 @@ def admits(text: str, one: Offer, *placed: Offer) -> bool:
         ("LIKE:[ab]", "aa", "ab"),
         ("LIKE:b|c", "", "bc"),
         ("UNLIKE:[ab]", "cc", "c"),
-        # The smallest group, once there are enough groups; always a group of its own.
+        # A new group is always allowed, and the smallest one once there are enough groups.
         ("GROUP_BY", "", "abc"),
         ("GROUP_BY", "a", "abc"),
         ("GROUP_BY", "aab", "bc"),
@@ -51,8 +51,9 @@ def admits(text: str, one: Offer, *placed: Offer) -> bool:
         ("GROUP_BY:2", "ab", "abc"),
     ],
 )
-def test_the_operators(field: str, asked: str, placed: str, allowed: str) -> None:
-    """Of agents a, b and c, those that a field of every kind and every operator leave."""
+def test_each_operator_admits_the_expected_agents_for_every_field(
+    field: str, asked: str, placed: str, allowed: str
+) -> None:
     names = {"hostname": "hostname", "@hostname": "hostname", "rack": "rack"}
     name = names.get(field, field.removeprefix("@"))
     there = [agent(**{name: value}) for value in placed]
@@ -65,8 +66,7 @@ def test_the_operators(field: str, asked: str, placed: str, allowed: str) -> Non
     ["UNIQUE", "CLUSTER", "CLUSTER:x", "GROUP_BY", "GROUP_BY:2", "LIKE:.*", "MAX_PER:9"],
 )
 @pytest.mark.parametrize("field", ["@zone", "@region", "rack"])
-def test_an_agent_without_the_field(field: str, asked: str) -> None:
-    """Only UNLIKE takes it, and always does."""
+def test_only_unlike_admits_an_agent_without_the_field(field: str, asked: str) -> None:
     assert not admits(f"{field}:{asked}", agent())
     assert admits(f"{field}:UNLIKE:.*", agent())
 
@@ -80,8 +80,8 @@ def test_an_expression_must_match_the_whole_value() -> None:
     assert admits("hostname:UNLIKE:node", agent("node-1"))
 
 
-def test_a_member_without_the_field_is_a_group() -> None:
-    """Members recorded before, or under other constraints, count with what they have: nothing."""
+def test_members_without_the_field_form_a_group_of_their_own() -> None:
+    """Such members were recorded by an older version, or placed under other constraints."""
     there = [agent(zone="a"), agent()]
     assert admits("@zone:GROUP_BY:2", agent(zone="a"), *there)
     assert not admits("@zone:GROUP_BY:3", agent(zone="a"), *there)
@@ -96,7 +96,7 @@ def test_all_constraints_must_be_met() -> None:
     assert first_violated(constraints, agent("h", zone="z", rack="r1"), []) is None
 
 
-def test_what_more_members_may_change() -> None:
+def test_group_by_but_not_unique_is_relaxed_while_more_members_are_to_come() -> None:
     """GROUP_BY refuses a zone only until another member is placed; the others refuse for good."""
     there = [agent(zone="a")]
     one = agent(zone="a")
@@ -127,7 +127,7 @@ def test_what_more_members_may_change() -> None:
 def test_attributes_are_compared_as_mesos_writes_them(
     kind: dict[str, str], value: dict[str, object], text: str
 ) -> None:
-    """Numbers with at most three decimals, ranges and sets sorted; of two of a name the first."""
+    """Numbers have at most three decimals, ranges and sets are sorted, and the first name wins."""
     offer = Offer.from_json(
         {
             "id": {"value": "o"},
@@ -161,8 +161,8 @@ def test_attributes_are_compared_as_mesos_writes_them(
         ('[["a", "LIKE", "b{1,2}"], ["c","GROUP_BY",3]]', ["a:LIKE:b{1,2}", "c:GROUP_BY:3"]),
     ],
 )
-def test_what_is_read(text: str, rows: list[str]) -> None:
-    """Both forms, with what may be a comma or a colon of a value."""
+def test_valid_constraints_are_parsed_in_both_syntaxes(text: str, rows: list[str]) -> None:
+    """Values may contain commas and colons."""
     assert [str(one) for one in parse(text)] == rows
 
 
@@ -201,8 +201,7 @@ def test_what_is_read(text: str, rows: list[str]) -> None:
         ('[["a", "LIKE", "b", "c"]]', "'a:LIKE:b:c': must be FIELD:OPERATOR"),
     ],
 )
-def test_what_is_refused(text: str, said: str) -> None:
-    """Each mistake in one line that says where it is."""
+def test_an_invalid_constraint_is_refused_with_a_one_line_explanation(text: str, said: str) -> None:
     with pytest.raises(ValueError) as caught:
         parse(text)
     assert said in str(caught.value)
@@ -210,8 +209,7 @@ def test_what_is_refused(text: str, said: str) -> None:
 
 
 @given(st.text(max_size=40) | st.text("[]\"',:\\\naLIKEUNQ1", max_size=30))
-def test_any_text_is_read_or_refused(text: str) -> None:
-    """Nothing but ValueError, in one line, comes out, whatever is given."""
+def test_parsing_any_text_raises_at_most_a_one_line_value_error(text: str) -> None:
     said = ""
     try:
         parse(text)
@@ -242,8 +240,9 @@ values = {
         max_size=3,
     )
 )
-def test_both_forms_say_the_same(rows: list[tuple[str, Operator, str]]) -> None:
-    """What is written in either form is read back as it was."""
+def test_the_json_and_short_syntaxes_parse_to_the_same_constraints(
+    rows: list[tuple[str, Operator, str]],
+) -> None:
     wanted = tuple(Constraint(*row) for row in rows)
     given_rows = [[field, operator.value, value] for field, operator, value in rows]
     assert parse(json.dumps(given_rows)) == wanted

@@ -9,7 +9,7 @@ from etcdmesos.etcd.members import Fsyncs
 
 
 def after(*milliseconds: float | None) -> Disk:
-    """A disk with a million fast fsyncs behind it, then ten for each reading (None: no fsync)."""
+    """Return a disk after a million fast fsyncs, then ten of each duration (None: no fsync)."""
     count, seconds = 1_000_000, 1000.0
     disk = Disk().with_reading(Fsyncs(count=count, seconds=seconds), 0.0)
     for each in milliseconds:
@@ -34,17 +34,19 @@ def after(*milliseconds: float | None) -> Disk:
         ([110] * 6 + [2] * 3, False),
     ],
 )
-def test_only_a_lasting_change_counts(milliseconds: list[float | None], slow: bool) -> None:
+def test_only_a_lasting_change_of_latency_changes_the_slow_flag(
+    milliseconds: list[float | None], slow: bool
+) -> None:
     assert after(*milliseconds).slow is slow
 
 
-def test_the_latency_is_that_of_the_last_readings() -> None:
+def test_the_latency_comes_from_the_most_recent_readings() -> None:
     assert after().latency is None
     assert after(*[900] * 9, *[200] * 6).latency == pytest.approx(0.2)
 
 
-def test_a_restart_of_etcd_is_no_measurement() -> None:
-    """Its totals begin at zero again."""
+def test_a_restart_of_etcd_does_not_distort_the_latency() -> None:
+    """A restart resets etcd's totals to zero."""
     disk = after(*[200] * 6).with_reading(Fsyncs(count=5, seconds=1.0), 100.0)
     assert disk.slow
     assert disk.with_reading(Fsyncs(count=10, seconds=2.0), 110.0).latency == pytest.approx(0.2)

@@ -26,6 +26,7 @@ def staged(script: str = "given looking backups=yes") -> Stage:
 
 
 def show(stage: Stage, owner: str = OURS, name: str = NAME, uninstalled=(), **fields) -> Stage:
+    """Deliver a catalogue with one backup of an earlier cluster, and return `stage`."""
     backup = evolve(backed_up.manifest(name, 600), framework=owner, cluster_id="old", **fields)
     found = evolve(backed_up.catalogue(), backups=(backup,), uninstalled=frozenset(uninstalled))
     stage.feed(e.CatalogueRead(catalogue=found))
@@ -42,7 +43,7 @@ def marked(stage: Stage) -> set[str]:
 
 
 @pytest.mark.parametrize("owner", [OURS, ""])
-def test_no_timer_ends_the_wait(owner):
+def test_backups_of_an_earlier_cluster_block_the_bootstrap_indefinitely(owner):
     stage = show(staged(), owner)
     assert WAITS in stage.play("tick 1000")
     assert "finding earlier_cluster" in stage.play("findings")
@@ -78,7 +79,7 @@ def test_an_older_backup_is_restored_above_the_revisions_of_the_newest():
 
 
 @pytest.mark.parametrize("newest", [NAME, backed_up.name_at(1, EARLIER), backed_up.name_at(1)])
-def test_start_empty_gives_up_only_what_it_names(newest):
+def test_start_empty_applies_only_if_it_names_the_newest_backup(newest):
     stage = show(staged())
     stage.play(f"start backups=yes 'start_empty=[\"{NAME}\"]'\n{RECONNECT}")
     assert launches(show(stage, name=newest)) == (newest == NAME)
@@ -111,7 +112,7 @@ def test_uninstalling_a_waiting_scheduler_does_not_end_the_earlier_cluster():
 @pytest.mark.parametrize(
     ("mode", "end"), [("uninstall", "delete the record"), ("forget", "put the record aside")]
 )
-def test_the_end_of_a_cluster_waits_briefly_for_its_marker(mode, end, answer):
+def test_uninstall_and_forget_wait_briefly_for_the_backup_marker(mode, end, answer):
     stage = staged(f"given healthy\nstart backups=yes run_mode={mode}\nrecord stored")
     assert end not in stage.play("framework-refused Framework has been removed")
     assert marked(stage) == {backed_up.ORIGIN}
@@ -149,7 +150,7 @@ def uses_flag(stage: Stage) -> bool:
 
 
 @pytest.mark.parametrize("flag", [EAST, "restore-from=latest", "adopt=http://old:2379"])
-def test_a_flag_is_used_once(flag):
+def test_a_restore_from_or_adopt_flag_is_not_used_a_second_time(flag):
     stage = staged(f"given looking backups=yes {flag}")
     assert not uses_flag(stage)
     show(stage, origin_flags=(f"-{flag}",))

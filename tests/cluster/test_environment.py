@@ -1,4 +1,4 @@
-"""What executors find in their environment."""
+"""The environment variables of executors."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from tests.cluster.stage import Stage
 PROXY = (("HTTPS_PROXY", "http://proxy:3128"),)
 
 
-def test_executors_have_what_leads_to_the_target():
-    """The scheduler's own proxy, for example: without backups they need none."""
+def test_executors_get_the_proxy_variables_only_if_backups_are_on():
     for options, expected in (("backups=yes", PROXY), ("", ())):
         stage = Stage()
         stage.play(f"given connected {options}".strip())

@@ -50,7 +50,10 @@ class Story(Stage):
         self.play(f"running {running} reconciled healthy=true\nstate\ntick 6")
 
     def reports(self, expiry: Expiry, *names: str, rejected=False, ahead=0.0) -> None:
-        """These executors, or all, report; `rejected` is about this scheduler's certificate."""
+        """Report `expiry` from `names`, or all.
+
+        `rejected` refers to the scheduler's certificate.
+        """
         for task in map(self.task, names or self.names):
             report = CertificateReport(
                 task_id=task.id,
@@ -70,7 +73,7 @@ class Story(Stage):
         self.reports(ENDING, *names, rejected=True)
 
     def relaunch(self, name: str) -> None:
-        """Mesos ends the killed task, and starts the next one, which must use the same data."""
+        """End the killed task, start the next one, and assert that it uses the same data."""
         volume = f":volume={name}" if self.settings.volumes else ""
         self.play(f"killed {name}\noffers {AGENTS[name]}{volume}")
         [task] = [sent for sent in self.asked if isinstance(sent, c.Launch)][-1].tasks
@@ -121,7 +124,7 @@ def test_a_rollout_trusts_the_member_rather_than_the_record() -> None:
 
 @pytest.mark.parametrize("launched_with", [OLD, NEW])
 def test_executors_that_never_report_are_judged_by_the_record(launched_with) -> None:
-    """Executors of earlier versions ignore the question."""
+    """Executors of earlier versions ignore DescribeCertificates."""
     story = Story(tls=launched_with)
     story.take_over()
     assert ("whose expiry is unknown" in story.warnings()) is (launched_with is OLD)

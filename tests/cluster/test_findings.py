@@ -1,4 +1,4 @@
-"""Each thing that can be wrong is a finding with a name, and is gone when it is over."""
+"""Each problem is reported as a named finding, which clears when the problem ends."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ ALL = "etcd etcd-1 etcd-2 etcd-3"
 
 
 def staged(story: str) -> tuple[Model, float]:
+    """Run the directives in `story`, and return the resulting model and time."""
     stage = Stage()
     stage.play(story)
     assert stage.model is not None
@@ -53,17 +54,19 @@ def found(story: str) -> list[tuple[FindingKind, str]]:
         (f"{ALL} corrupt=etcd-9\ntick 3", FindingKind.CORRUPT, ""),
     ],
 )
-def test_what_is_wrong_has_a_name(trouble: str, kind: FindingKind, member: str) -> None:
-    """And nothing else is found than that."""
+def test_each_fault_causes_exactly_its_own_finding(
+    trouble: str, kind: FindingKind, member: str
+) -> None:
     assert found(f"given healthy\n{trouble}") == [(kind, member)]
 
 
 @pytest.mark.parametrize(
     ("others", "member", "subject"), [("", "", "a member"), (" nospace=etcd-3", "etcd-3", "etcd-3")]
 )
-def test_an_alarm_of_nobody_knows_whom(others: str, member: str, subject: str) -> None:
-    """Where etcd has users, a member that does not know our token says no more than that there is
-    one; the others may."""
+def test_an_anonymous_alarm_names_its_member_if_another_report_does(
+    others: str, member: str, subject: str
+) -> None:
+    """A member that does not know the scheduler's token reports only that an alarm exists."""
     model, now = staged(f"given healthy\n{ALL}{others}\ntick 3")
     view = model.member_view("etcd-2")
     assert view.latest is not None
@@ -77,10 +80,10 @@ def test_an_alarm_of_nobody_knows_whom(others: str, member: str, subject: str) -
 
 
 @pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.RUNNING])
-def test_what_an_executor_says_of_an_etcd_that_ends_again_and_again_is_told(
+def test_a_finding_quotes_the_executors_reason_for_a_crash_loop(
     state: TaskState,
 ) -> None:
-    """With what people can do about it, until the executor calls the member healthy."""
+    """The reason and the advice are shown until the executor reports the member as healthy."""
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 etcd-3\ntick 20")
     ended = "etcd exited with status 1 (file descriptor limit of etcd process is too low)"
@@ -92,14 +95,14 @@ def test_what_an_executor_says_of_an_etcd_that_ends_again_and_again_is_told(
         assert (ended in finding.text, "LimitNOFILE" in finding.text) == (not healthy, not healthy)
 
 
-def test_of_a_healthy_cluster_nothing_is_found() -> None:
-    """Nor when it has been healthy for an hour, longer than anything is watched."""
+def test_a_healthy_cluster_has_no_findings() -> None:
+    """This also holds after an hour, which is longer than any observation window."""
     assert found("given healthy") == []
     assert found("given healthy\ntick 3600") == []
 
 
-def test_a_member_far_behind_is_found_though_it_applies() -> None:
-    """It moves, and is further behind than etcd itself puts up with."""
+def test_a_member_with_too_much_apply_lag_is_a_finding() -> None:
+    """The member makes progress, but lags more than etcd itself tolerates."""
     model, now = staged("given healthy\ntick 10")
     latest = model.member_view("etcd-2").latest
     assert latest is not None
@@ -115,10 +118,10 @@ def test_a_member_far_behind_is_found_though_it_applies() -> None:
     ("volumes", "flag"),
     [(None, "-sandbox-disk-limit"), (VolumeSettings(size=9.0, role="etcd"), "-volume-size")],
 )
-def test_a_quota_that_is_too_small_is_raised_by_the_flag_of_the_disk(
+def test_the_advice_for_a_small_quota_names_the_matching_disk_flag(
     volumes: VolumeSettings | None, flag: str
 ) -> None:
-    """The quota is a quarter of where the data is: of a volume, or else of the sandbox."""
+    """The quota is a quarter of the volume, or of the sandbox if there is no volume."""
     model, now = staged("given healthy")
     small = evolve(model, settings=evolve(model.settings, quota_bytes=2, volumes=volumes))
     [finding] = findings(small, assess(small, now), now)
@@ -129,8 +132,7 @@ def test_a_quota_that_is_too_small_is_raised_by_the_flag_of_the_disk(
         )
 
 
-def test_what_was_not_watched_is_not_stuck() -> None:
-    """A member that was silent for long, and has applied nothing meanwhile, gets a new start."""
+def test_the_stuck_timer_restarts_when_a_silent_member_returns() -> None:
     silent = "given healthy\netcd etcd-1 etcd-3 stuck=etcd-2\ntick 40"
     back = f"{silent}\n{ALL} stuck=etcd-2"
     assert found(f"{back}\ntick 5") == []
@@ -141,7 +143,7 @@ def test_what_was_not_watched_is_not_stuck() -> None:
 def test_terms_flap_when_they_rose_often_within_the_window(
     readings: list[tuple[float, int]],
 ) -> None:
-    """Against the same counted simply, over all that was ever seen."""
+    """Compare TermHistory with a naive count over all readings."""
     terms, now, term, all_rises = TermHistory(), 0.0, 0, []
     for wait, rise in readings:
         now, before, term = now + wait, term, term + rise
@@ -152,14 +154,14 @@ def test_terms_flap_when_they_rose_often_within_the_window(
         )
 
 
-def test_a_term_that_goes_back_says_nothing() -> None:
+def test_a_lower_term_is_ignored() -> None:
     """A member that lags behind names an older term."""
     terms = TermHistory().with_term(5, 0.0).with_term(3, 1.0).with_term(5, 2.0)
     assert terms == TermHistory().with_term(5, 0.0)
 
 
-def test_a_restart_explains_elections() -> None:
-    """A task that starts or ends; a mere answer to a question explains nothing."""
+def test_a_task_restart_clears_the_term_flapping_finding() -> None:
+    """A task that starts or ends explains elections.  A reconciliation response does not."""
     flaps = f"{ALL} term=9\ntick 9"
     assert found(f"given healthy\n{flaps}\nrunning etcd-1 reconciled") == [
         (FindingKind.TERM_FLAPPING, "")
@@ -167,8 +169,8 @@ def test_a_restart_explains_elections() -> None:
     assert found(f"given healthy\n{flaps}\nrunning etcd-1") == []
 
 
-def test_the_names_never_change() -> None:
-    """Tools of operators look for them."""
+def test_the_names_of_findings_never_change() -> None:
+    """Operators' tools depend on them."""
     assert {kind.value for kind in FindingKind} == {
         *("dead", "out_of_reach", "silent", "starting", "learner", "no_leader", "closed"),
         *("diverging_leaders", "term_flapping", "cluster_id_mismatch"),

@@ -34,7 +34,7 @@ def played(*lines: str) -> Stage:
 
 
 def test_a_planner_that_creates_a_destructive_command_fails_the_check() -> None:
-    """Under whichever name it has imported it."""
+    """The check also sees through import aliases."""
     created_in = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))["created_in"]
     source = "from x import Kill as End\nEnd()\norders.Hold()\nisinstance(one, Shutdown)\n"
     assert list(created_in(source)) == [(2, "Kill"), (3, "Hold")]
@@ -99,7 +99,7 @@ def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
 
 
 def test_the_backup_that_undoes_a_restore_is_not_deleted() -> None:
-    """Although -backup-keep has no use for it."""
+    """It is kept although it has expired under -backup-keep."""
     stage = played("given healthy backups=yes keep=1")
     undoing, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)
     record = evolve(stage.model.record, restores=(make.restored(1, "etcd-1", before=undoing),))
@@ -123,7 +123,7 @@ HELD_SURVIVOR = (
 
 
 def test_a_corrupt_seed_needs_the_operator() -> None:
-    """Even if a planner proposes it."""
+    """The gate refuses it even if a planner proposes it."""
     stage = played("given healthy backups=yes", *HELD_SURVIVOR)
     corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
     record = stage.model.record.with_member(corrupt)

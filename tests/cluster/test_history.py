@@ -1,4 +1,4 @@
-"""What log and /events tell of a step: what is news, once, in one line."""
+"""The entries that a step adds to the log and to /events: each change once, in one line."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def told_of_records(before: Record, after: Record) -> list[str]:
     return [h.text for h in history_of(e.TimerFired(), model, step, 1.0)]
 
 
-def test_a_state_is_told_once_however_often_mesos_says_it() -> None:
+def test_a_repeated_task_state_is_logged_once() -> None:
     """Reconciliation repeats what is known every few minutes."""
     starts = e.TaskUpdated(status=make.status("etcd-1-1", TaskState.STARTING))
     assert told(starts) == [(HistoryKind.TASK, "etcd-1-1 is TASK_STARTING", False)]
@@ -42,8 +42,8 @@ def test_a_state_is_told_once_however_often_mesos_says_it() -> None:
 
 
 @pytest.mark.parametrize("state", [TaskState.GONE, TaskState.UNREACHABLE])
-def test_answers_about_former_members_are_no_news(state: TaskState) -> None:
-    """Mesos is asked for them four times a minute while their volumes are left."""
+def test_reconciled_states_of_former_members_are_not_logged(state: TaskState) -> None:
+    """The scheduler reconciles their tasks four times a minute while their volumes remain."""
     answer = e.TaskUpdated(status=make.status("etcd-1-1", state))
     assert told(answer) == []
     stray = evolve(
@@ -52,7 +52,7 @@ def test_answers_about_former_members_are_no_news(state: TaskState) -> None:
     assert told(answer, stray) == [(HistoryKind.TASK, f"etcd-1-1 is {state.value}", False)]
 
 
-def test_an_end_that_nobody_ordered_is_a_warning_in_one_line() -> None:
+def test_an_unexpected_task_failure_is_a_one_line_warning() -> None:
     before = evolve(START, record=make.record(make.member(1, "a")))
     failed = make.status("etcd-1-1", TaskState.FAILED, message="exited\nwith status 1", uuid="u1")
     line = "etcd-1-1 is TASK_FAILED: exited with status 1"
@@ -60,8 +60,8 @@ def test_an_end_that_nobody_ordered_is_a_warning_in_one_line() -> None:
     assert told(e.TaskUpdated(status=failed)) == [(HistoryKind.TASK, line, False)]
 
 
-def test_health_is_news_though_the_state_is_not() -> None:
-    """A leader is lost while every task runs on."""
+def test_a_change_of_health_is_logged_although_the_task_state_is_the_same() -> None:
+    """The cluster can lose its leader while every task keeps running."""
     before = evolve(START, record=make.record(make.member(1, "a")))
     runs = e.TaskUpdated(status=make.status("etcd-1-1", TaskState.RUNNING, healthy=True))
     after = make.CONTROLLER.step(before, runs, 1.0).model
@@ -69,7 +69,7 @@ def test_health_is_news_though_the_state_is_not() -> None:
     assert told(ails, after) == [(HistoryKind.TASK, "etcd-1-1 is TASK_RUNNING, unhealthy", True)]
 
 
-def test_leadership_master_and_record_are_told() -> None:
+def test_leadership_master_and_record_events_are_logged() -> None:
     lost = told(e.Disconnected(reason="the master went silent"))
     assert lost == [(HistoryKind.MASTER, "disconnected: the master went silent", True)]
     other = told(e.LeaderSeen(holder="node-2"))
@@ -78,7 +78,7 @@ def test_leadership_master_and_record_are_told() -> None:
     assert damaged == [(HistoryKind.RECORD, "record unavailable: damaged", True)]
 
 
-def test_a_failed_probe_is_no_happening_and_another_failure_is() -> None:
+def test_failed_commands_are_logged_except_for_probes() -> None:
     """Probes fail every second while a member is down; its findings say so."""
     probe = ProbeMember(member="etcd-1", client_url="http://10.0.0.1:31001")
     assert told(e.CommandFailed(command=probe, reason="refused")) == []
@@ -86,7 +86,7 @@ def test_a_failed_probe_is_no_happening_and_another_failure_is() -> None:
     assert unknown == [(HistoryKind.FAILURE, "Teardown has an unknown result: no answer", True)]
 
 
-def test_members_and_changes_are_told_as_the_record_has_them() -> None:
+def test_membership_changes_in_the_record_are_logged() -> None:
     one = make.member(1, "a")
     begun = MembershipChange(kind=ChangeKind.REMOVE, member=one.name, id="a1", generation=1)
     before = evolve(START.record, members=(one,))
@@ -124,11 +124,13 @@ def test_an_outage_is_reported_once_though_the_phase_stays() -> None:
     [(4, ("etcd-1", "etcd-2")), (2, ("etcd-2",))],
     ids=["two of four", "one of two"],
 )
-def test_answers_from_before_and_after_a_handover_are_no_outage(
+def test_disagreement_during_a_leader_change_is_not_an_outage(
     size: int, first: tuple[str, ...]
 ) -> None:
-    """Half of the members have named the new leader, and the others' answers are on their way.
-    Once writes fail, too, it is one."""
+    """Half of the members report the new leader, and the others have not responded yet.
+
+    It becomes an outage only when writes fail too.
+    """
     stage = Stage()
     stage.play(f"given healthy size={size}")
     for name in first:
@@ -141,8 +143,8 @@ def test_answers_from_before_and_after_a_handover_are_no_outage(
     assert verdict(stage.model, stage.now)["state"] == "down"
 
 
-def test_another_leader_is_told_once() -> None:
-    """Not again by a member that is behind and names the one before."""
+def test_a_new_leader_is_logged_once() -> None:
+    """A lagging member that still reports the previous leader causes no further entry."""
     record = make.record(make.member(1, "a"), make.member(2, "b"))
     model = evolve(START, record=record)
 
@@ -162,8 +164,7 @@ def test_another_leader_is_told_once() -> None:
     assert said(model, "etcd-1", "etcd-2", 3)[1] == []
 
 
-def test_a_reseed_is_told_stage_by_stage_and_with_what_may_be_missing() -> None:
-    """From the loss of quorum to the new cluster; each once."""
+def test_a_reseed_logs_each_stage_and_the_writes_that_may_be_missing() -> None:
     record = make.record(make.member(1, "a"), make.member(2, "b"))
     lost = evolve(record, quorum_lost_at=1.0)
     measuring = Reseed(

@@ -31,7 +31,7 @@ DELETE_IT = (
     ids=["uninstalled", "uninstalled while new", "running", "new", "being adopted"],
 )
 def test_an_ignored_adopt_is_logged(earlier: str, warnings: list[str]) -> None:
-    """At the start of a scheduler, depending on what an earlier one has stored."""
+    """The warning at start-up depends on the record that the previous scheduler stored."""
     stage = Stage()
     stage.play(earlier)
     assert stage.model is not None

@@ -20,7 +20,7 @@ RUN = f"{FRAMEWORK}/executors/etcd-1-1/runs/latest"
 
 
 def cluster(sandbox: str, configured: str = "old") -> Stage:
-    """Members in the image `old`, and a scheduler with the `configured` one."""
+    """Return a cluster that runs the image `old`, under a scheduler with the `configured` one."""
     stage = Stage()
     stage.play(f"given healthy 'container_image=\"old\"'\nrunning etcd-1 sandbox={sandbox}")
     stage.play(f"start 'container_image=\"{configured}\"'\nrecord stored\nsubscribed fw-1")
@@ -29,7 +29,7 @@ def cluster(sandbox: str, configured: str = "old") -> Stage:
 
 
 def after_failure(stage: Stage, task: str, **said: str) -> Container:
-    """The container of the task that follows."""
+    """Fail `task`, and return the container of the next task."""
     data = base64.b64encode(json.dumps(said).encode()).decode()
     stage.play("etcd etcd-2 etcd-3")
     stage.feed(TaskUpdated(status=make.status(task, TaskState.FAILED, uuid="u", data=data)))
@@ -68,6 +68,6 @@ def test_image_names_are_accepted(name):
 
 
 @pytest.mark.parametrize("name", ["a b", "docker://a", "a:", "/a", "a\n", "a" * 513])
-def test_other_names_are_refused(name):
+def test_invalid_image_names_are_refused(name):
     with pytest.raises(ValueError, match="expected an image name"):
         validate_image_name(name)

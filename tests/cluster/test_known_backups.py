@@ -1,4 +1,4 @@
-"""A target must show the backups that are known to exist, and it returns their protections."""
+"""Recovery waits for backups that are known to exist, and reads protections from manifests."""
 
 import pytest
 from attrs import evolve
@@ -31,7 +31,7 @@ STRICT = Protections(
 
 
 def restarted(flags="", **settings):
-    """The former scheduler knew a backup with revision 150.  The members have 100."""
+    """Return a restarted scheduler that expects a backup at revision 150.  Members have 100."""
     stage = staged(f"given healthy backups=yes {flags}\ncatalogue 60@150")
     stage.settings = evolve(stage.settings, **settings)
     stage.play(RESTART)
@@ -86,7 +86,7 @@ def test_the_operator_can_name_an_older_backup():
 
 
 def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OURS):
-    """The target has a backup for each (protections, time of acknowledgement), newest first."""
+    """List one backup for each (protections, time of acknowledgement), newest first."""
     backups = tuple(
         evolve(
             backed_up.manifest(backed_up.name_at(3000 * number, origin), 3000 * number),
@@ -147,7 +147,7 @@ def test_the_target_adds_no_key_to_an_encrypted_cluster():
 
 
 @pytest.mark.parametrize("owner", [OURS, "production"])
-def test_a_restored_cluster_inherits_only_from_its_namesake(owner):
+def test_a_restored_cluster_inherits_keys_only_from_the_same_framework_name(owner):
     stage = staged("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
     list_backups(stage, (STRICT, 0.0), origin=EARLIER, owner=owner)
     record = stage.model.record

@@ -1,4 +1,4 @@
-"""What a task's labels tell of its member."""
+"""The task labels from which a member can be rebuilt."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ RECORD = make.record(MEMBER, epoch=7)
 LABELS = dict(labels_of(MEMBER, RECORD))
 
 
-def test_a_member_is_known_again_by_its_labels() -> None:
-    """All but what only its task, etcd and its executor know."""
+def test_a_member_can_be_rebuilt_from_its_labels() -> None:
+    """The labels lack only the fields that come from the task, etcd or the executor."""
     read = Labels.parse(LABELS, "c", "fw-1")
     assert read is not None
     known = evolve(MEMBER, id="", agent_id="", tasks=(), role=Role.VOTER, step=Step.LAUNCHING)
@@ -32,31 +32,29 @@ def test_a_member_is_known_again_by_its_labels() -> None:
     assert read.peer_url == MEMBER.peer_url
 
 
-def test_for_how_long_history_is_kept_is_on_them() -> None:
-    """A rebuilt record has it from there; older members' labels lack it."""
+def test_labels_carry_the_auto_compaction_setting() -> None:
+    """A rebuilt record takes the setting from them.  Older members lack this label."""
     labels = dict(labels_of(MEMBER, evolve(RECORD, auto_compaction="1h")))
     kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.auto_compaction for one in kept] == ["1h", ""]
 
 
-def test_who_has_a_certificate_is_on_them() -> None:
-    """Also while the member still speaks without TLS, and older schedulers read them all the
-    same."""
+def test_labels_say_whether_the_member_has_a_certificate() -> None:
+    """The member may still use plain HTTP.  The labels that older schedulers read are unchanged."""
     labels = dict(labels_of(evolve(MEMBER, certified=True), RECORD))
     kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.member().certified for one in kept] == [True, False]
     assert set(LABELS.items()) < set(labels.items())
 
 
-def test_a_port_for_metrics_is_on_them() -> None:
-    """Other members' labels are as before."""
+def test_labels_carry_the_metrics_port() -> None:
     labels = dict(labels_of(evolve(MEMBER, metrics_port=31002), RECORD))
     kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.member().metrics_port for one in kept] == [31002, 0]
 
 
-def test_a_volume_is_on_them() -> None:
-    """Without it a member would be restarted beside its data."""
+def test_labels_carry_the_volume_size() -> None:
+    """Otherwise the member would be restarted without its volume."""
     labels = dict(labels_of(evolve(MEMBER, volume=4096.0), RECORD))
     kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.member().volume for one in kept] == [4096.0, 0.0]
@@ -77,14 +75,13 @@ def test_a_volume_is_on_them() -> None:
         {"volume": "large"},
     ],
 )
-def test_other_labels_are_no_member_of_ours(changes: dict[str, str]) -> None:
-    """Of another cluster, framework or generation, or not what we write."""
+def test_foreign_or_malformed_labels_are_not_parsed_as_a_member(changes: dict[str, str]) -> None:
     labels = {**LABELS, **{PREFIX + key: text for key, text in changes.items()}}
     assert Labels.parse(labels, "c", "fw-1") is None
 
 
 @pytest.mark.parametrize("key", sorted(LABELS))
-def test_a_label_that_is_missing(key: str) -> None:
-    """Nothing is guessed; the older scheduler's tasks, without some of them, are none."""
+def test_incomplete_labels_are_not_parsed_as_a_member(key: str) -> None:
+    """Nothing is guessed, even for the tasks of an older scheduler that set fewer labels."""
     labels = {k: text for k, text in LABELS.items() if k != key}
     assert Labels.parse(labels, "c", "fw-1") is None

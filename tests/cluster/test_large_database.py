@@ -7,8 +7,8 @@ from tests.cluster.stage import Stage
 LARGE = 8 * 1024**3
 
 
-def test_a_new_member_has_time_to_get_all_of_it() -> None:
-    """Or it would be removed each time, and the next one begin anew."""
+def test_a_learner_gets_more_time_to_receive_a_large_database() -> None:
+    """Otherwise every learner would be removed, and the next one would start from scratch."""
     stage = Stage()
     stage.play(f"given healthy quota_bytes={2 * LARGE}\netcd etcd-1 etcd-3 db={LARGE}\ntick 2")
     stage.play("failed etcd-2\noutcome done remove etcd-2\noffers d\noutcome done add etcd-4")

@@ -46,11 +46,11 @@ def played(story: str) -> Stage:
         ("etcd leader=none", []),
     ],
 )
-def test_only_silent_machines_of_a_cluster_with_a_survivor_but_no_quorum(story, suggested):
+def test_silent_agents_are_suggested_only_with_a_survivor_but_no_quorum(story, suggested):
     assert agents(played(story)) == suggested
 
 
-def test_not_an_agent_on_which_another_member_answers():
+def test_an_agent_on_which_another_member_responds_is_not_suggested():
     stage = played(TWO_SILENT)
     record = stage.model.record
     survivor = evolve(record.member("etcd-3"), agent_id="b")

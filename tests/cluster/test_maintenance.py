@@ -12,8 +12,8 @@ from tests.cluster.stage import Stage
 NOON = 1_795_000_000.0
 
 
-def test_a_member_leaves_in_time_though_the_clock_was_set_since_the_start() -> None:
-    """As after a boot, when it is hours off at first."""
+def test_a_member_leaves_before_maintenance_even_if_the_clock_was_corrected() -> None:
+    """After a boot, the clock can be wrong by hours at first."""
     stage = Stage()
     stage.play(f"given healthy wall_clock={NOON - 7200}")
     machine = MachineWindow(
@@ -29,8 +29,7 @@ def test_a_member_leaves_in_time_though_the_clock_was_set_since_the_start() -> N
     assert leaving(NOON) == "maintenance"
 
 
-def test_a_clock_that_is_set_costs_no_data() -> None:
-    """What is kept for a day is kept for one, also when the clock jumps ahead by more."""
+def test_a_clock_jump_does_not_shorten_the_retention_of_a_volume() -> None:
     stage = Stage()
     stage.play(f"given healthy wall_clock={NOON}")
     assert stage.model is not None

@@ -14,14 +14,14 @@ ALL = "etcd etcd-1 etcd-2 etcd-3"
 
 
 def with_new_etcd(flags: str = "", auth: str = "token=t") -> Stage:
-    """A cluster of 3.4, taken over by a scheduler with 3.5."""
+    """Return a cluster of etcd 3.4 that a scheduler with etcd 3.5 has taken over."""
     stage = Stage()
     stage.play(f"given healthy etcd=3.4.23\nstart etcd=3.5.30 {flags}\nrecord stored")
     stage.play(f"subscribed fw-1\nrunning etcd-1 etcd-2 etcd-3\n{ALL} {OLD} {auth}\ntick 5")
     return stage
 
 
-def test_a_rollout_is_refused() -> None:
+def test_an_unconfirmed_rollout_is_refused() -> None:
     """The answer names the danger and the flag."""
     said = with_new_etcd().play("rollout start")
     (answer,) = (line for line in said.splitlines() if "answer refused" in line)

@@ -1,4 +1,4 @@
-"""How the history tells of orders: each script's, from the answer to the end."""
+"""The history entries for operator requests, from the response to the result."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.cluster.test_scripts import SCRIPTS, blocks
 
 
 def told(script: str) -> list[str]:
-    """The lines about orders."""
+    """Run the script, and return its history entries about operator requests."""
     (path,) = (path for path in SCRIPTS if path.stem == script)
     stage = StageWithHistory()
     for head, expected in blocks(path.read_text(encoding="utf-8")):
@@ -56,7 +56,7 @@ def told(script: str) -> list[str]:
         ("removal_unheard_and_another_lost", "resize (size 3): there are 3 members"),
     ],
 )
-def test_how_an_order_ended_is_told(script: str, how: str) -> None:
+def test_the_result_of_each_request_is_logged(script: str, how: str) -> None:
     """A request ends at most once, and after it was made."""
     what, _, end = how.partition(": ")
     lines = told(script)
@@ -68,8 +68,7 @@ def test_how_an_order_ended_is_told(script: str, how: str) -> None:
         assert requests >= count
 
 
-def test_what_was_refused_is_told_with_the_reason() -> None:
-    """And has no end."""
+def test_a_refused_request_is_logged_with_the_reason() -> None:
     refused = told("operator_forget")[0]
     assert refused.startswith(
         "the operator requested forget (cluster c), which was refused: Mesos has"

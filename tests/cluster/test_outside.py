@@ -1,4 +1,4 @@
-"""Members outside: what etcd's list tells of one."""
+"""How an external member is read from etcd's member list."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ from tests.cluster.stage_moving import listed
         ("http://127.0.0.1:2380", ("http://localhost:2379",), "http://localhost:2379"),
     ],
 )
-def test_where_a_member_outside_is_asked(peer: str, clients: tuple[str, ...], asked: str) -> None:
-    """etcd's default for clients, http://localhost:2379, is of use on its own machine alone."""
+def test_an_external_member_is_contacted_at_a_reachable_client_url(
+    peer: str, clients: tuple[str, ...], asked: str
+) -> None:
+    """etcd's default client URL, http://localhost:2379, works only on its own machine."""
     entry = evolve(listed("x"), peer_urls=(peer,), client_urls=clients)
     member = updated_from_member_list(
         advance_member(new_external_member("x", (peer,), 1), "launched"), entry

@@ -1,4 +1,4 @@
-"""With what members that ended go on from their data."""
+"""Where, and with which resources and options, members restart with their own data."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from tests.cluster.stage import Stage
 
 
 def test_a_member_that_was_killed_for_its_memory_gets_more() -> None:
-    """If there is more where it ran; a rollout does not find fault with that."""
+    """The agent must have room for it.  A rollout does not treat the member as outdated."""
     assert memory_after("REASON_CONTAINER_LIMITATION_MEMORY", "mem=8192") == 4096
     assert memory_after("REASON_CONTAINER_LIMITATION_MEMORY", "mem=3000") == 2048
     assert memory_after("REASON_EXECUTOR_TERMINATED", "mem=8192") == 2048
 
 
 def memory_after(reason: str, room: str) -> float:
-    """What etcd-1 has in all after its task ended for that reason, and `room` was offered."""
+    """Return etcd-1's total memory after its task failed for `reason` and `room` was offered."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 sandbox=/1")
     ended = make.status("etcd-1-1", TaskState.FAILED, uuid="u", reason=reason)
@@ -44,8 +44,8 @@ def memory_after(reason: str, room: str) -> float:
     return sum(r.amount for r in (*task.resources, *task.executor_resources) if r.name == "mem")
 
 
-def test_who_keeps_an_etcd_keeps_its_options() -> None:
-    """Versions name them differently, and etcd ends at once for one that it does not know."""
+def test_a_member_that_keeps_its_etcd_version_keeps_its_options() -> None:
+    """Option names differ between versions, and etcd exits on an unknown option."""
     stage = Stage()
     stage.play("""given healthy etcd=3.5.30 'etcd_options=["--experimental-x=1"]'""")
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1")
@@ -70,8 +70,8 @@ def test_who_keeps_an_etcd_keeps_its_options() -> None:
         ("a:mem=1000 b", "mem < 2048"),
     ],
 )
-def test_people_are_told_what_a_restart_lacks(offered: str, lacking: str) -> None:
-    """In a lost cluster, too, and also after the offer was declined."""
+def test_the_status_names_the_resources_that_a_restart_lacks(offered: str, lacking: str) -> None:
+    """This also holds in a lost cluster, and after the offer was declined."""
     stage = Stage()
     stage.play("given healthy size=1\nrunning etcd-1 sandbox=/1\netcd\nfailed etcd-1")
     for wait in ("", "tick 60\n", "tick 600\n"):
@@ -87,8 +87,8 @@ def test_people_are_told_what_a_restart_lacks(offered: str, lacking: str) -> Non
     assert "too_little_offered" not in stage.lines[-1]
 
 
-def test_a_member_goes_on_as_the_user_whose_data_it_is() -> None:
-    """Another one could not read it, and a power cut would be the end.  A rollout replaces it."""
+def test_a_member_restarts_as_the_user_that_owns_its_data() -> None:
+    """Another user could not read the data after a power cut.  A rollout replaces the member."""
     stage, all_of_them = Stage(), "etcd-1 etcd-2 etcd-3"
     stage.play("given healthy task_user='\"old\"'\nrunning etcd-1 sandbox=/1")
     stage.play("start task_user='\"new\"'\nrecord stored\nsubscribed fw-1")
@@ -103,8 +103,8 @@ def test_a_member_goes_on_as_the_user_whose_data_it_is() -> None:
     assert needs_replacement(stage.model, member, wanted)
 
 
-def test_who_has_no_room_for_what_the_flags_give_goes_on_with_what_it_had() -> None:
-    """As after a power cut before a rollout, which remains to be done."""
+def test_a_member_restarts_with_its_old_resources_if_the_new_do_not_fit() -> None:
+    """This happens after a power cut before a rollout.  The member stays outdated."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\nstart memory=8192")
     stage.play("record stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled\nstate")
@@ -117,8 +117,8 @@ def test_who_has_no_room_for_what_the_flags_give_goes_on_with_what_it_had() -> N
     }
 
 
-def test_what_members_had_written_is_known_after_they_start_again() -> None:
-    """By it operators see how much a backup lacks, if the data turns out to be gone."""
+def test_the_highest_revision_is_remembered_when_all_members_restart() -> None:
+    """If the data turns out to be gone, it shows operators how much a backup lacks."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play("etcd etcd-1 etcd-2 etcd-3 revision=70\ntick 15")
@@ -127,8 +127,8 @@ def test_what_members_had_written_is_known_after_they_start_again() -> None:
     assert highest_revision(stage.model) == 70
 
 
-def test_members_go_on_where_machines_were_given_other_names() -> None:
-    """As after a power cut while DNS is away, too.  The address is the one that peers know."""
+def test_a_member_restarts_on_its_machine_after_a_hostname_change() -> None:
+    """DNS may be down after a power cut.  Peers know the member by its address."""
     stage = after_a_power_cut()
     stage.play("offers a:id=a2:name=node-1")
     assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-2"]
@@ -137,8 +137,8 @@ def test_members_go_on_where_machines_were_given_other_names() -> None:
     assert stage.model.record.members[0].hostname == "node-1"
 
 
-def test_all_members_of_one_machine_go_on_when_it_was_given_another_name() -> None:
-    """Also after the first of them has told the new name."""
+def test_all_members_of_one_machine_restart_after_a_hostname_change() -> None:
+    """This holds even after the first member has recorded the new name."""
     stage, room = Stage(), "cpus=8:mem=32000:disk=100000"
     stage.play("given connected single_instance_per_agent=false")
     stage.play(f"offers a:{room}\nstarting etcd-1 etcd-2 etcd-3")
@@ -149,8 +149,8 @@ def test_all_members_of_one_machine_go_on_when_it_was_given_another_name() -> No
         stage.play(f"starting etcd-{number}-2")
 
 
-def test_a_machine_that_has_only_the_address_proves_nothing() -> None:
-    """The one with the data may return to it: what the other one lacks is not gone."""
+def test_data_is_not_declared_lost_by_a_machine_with_only_the_same_address() -> None:
+    """The machine that has the data may still return to that address."""
     stage = after_a_power_cut()
     stage.play("offers a:id=b2:name=host-b")
     assert [task.id for task in launched_last(stage, 2)] == ["etcd-3-1", "etcd-2-2"]
@@ -163,8 +163,8 @@ def test_a_machine_that_has_only_the_address_proves_nothing() -> None:
 
 
 @pytest.mark.parametrize("ended", ["etcd-1", "etcd-1 etcd-2 etcd-3"])
-def test_a_smaller_quota_keeps_no_member_from_its_data(ended: str) -> None:
-    """It would stop all writes, so members keep theirs; a rollout is refused."""
+def test_a_restarted_member_keeps_its_quota_if_the_new_one_is_too_small(ended: str) -> None:
+    """The smaller quota would stop all writes.  A rollout to it is refused."""
     stage, gib = Stage(), 1024**3
     stage.play(f"given healthy quota_bytes={4 * gib}\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={2 * gib}\nstart quota_bytes={gib}")
@@ -176,8 +176,10 @@ def test_a_smaller_quota_keeps_no_member_from_its_data(ended: str) -> None:
 
 
 def taken_over_from_4a3379c(began: str, now: str, was: str = "running") -> Stage:
-    """A scheduler with the settings `now`, whose cluster that release began: it put nothing on
-    record of what members were launched with.  Mesos knows what it was asked for."""
+    """Return a scheduler with the options `now`, over a cluster that release 4a3379c started.
+
+    That release did not record the members' launch configuration, but Mesos knows it.
+    """
     stage = Stage()
     stage.play(f"given healthy {began}\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.stored is not None
@@ -203,7 +205,7 @@ def without_given(record: Record) -> Record:
 
 
 def after_a_power_cut() -> Stage:
-    """All members have ended, and left their data."""
+    """Return a cluster whose members have all failed and left their data."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play("failed etcd-1 etcd-2 etcd-3")
@@ -214,8 +216,8 @@ def launched_last(stage: Stage, count: int) -> list[Task]:
     return [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-count:]
 
 
-def test_options_that_an_unknown_launch_did_not_have_are_left_out() -> None:
-    """A member keeps its etcd, which may end for the options of the present flags."""
+def test_retries_after_an_unrecorded_launch_drop_the_new_etcd_options() -> None:
+    """The member keeps its etcd version, which may reject the current options."""
     stage = taken_over_from_4a3379c(
         "etcd=3.4.23", """etcd=3.5.30 kept=3.4.23 'etcd_options=["--x=1"]'"""
     )
@@ -228,8 +230,8 @@ def test_options_that_an_unknown_launch_did_not_have_are_left_out() -> None:
             assert ("--x=1" in MemberSpec.from_json(task.data).options) is (tries == 1)
 
 
-def test_mesos_knows_what_an_unknown_launch_had() -> None:
-    """Its agent has no room for more, and nobody else can read its data."""
+def test_the_user_and_resources_of_an_unrecorded_launch_come_from_mesos() -> None:
+    """The agent has no room for more, and no other user can read the data."""
     stage = taken_over_from_4a3379c("", """memory=8192 'task_user="new"'""")
     assert stage.model is not None
     wanted = current_launch_config(stage.model.record, stage.model.settings)
@@ -240,7 +242,7 @@ def test_mesos_knows_what_an_unknown_launch_had() -> None:
     assert_as_old(stage)
 
 
-def test_nobody_is_started_again_before_mesos_has_said_so() -> None:
+def test_a_restart_waits_until_mesos_has_described_the_unrecorded_launch() -> None:
     """Members that ended while no scheduler ran are restarted as soon as there is one."""
     stage = taken_over_from_4a3379c("", """'task_user="new"'""", was="failed")
     stage.play("offers a b c")
@@ -248,8 +250,8 @@ def test_nobody_is_started_again_before_mesos_has_said_so() -> None:
 
 
 @pytest.mark.parametrize("needed", ["failed etcd-1", "unknown etcd-1 etcd-2 etcd-3"])
-def test_a_master_that_cannot_give_its_state_is_asked_seldom(needed: str) -> None:
-    """That may cost it much each time.  Once a member depends on the answer, it is asked soon."""
+def test_failed_reads_of_the_masters_state_are_rarely_retried_until_needed(needed: str) -> None:
+    """Each read can be expensive for the master.  Retries speed up once a member needs one."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.stored is not None
@@ -261,7 +263,7 @@ def test_a_master_that_cannot_give_its_state_is_asked_seldom(needed: str) -> Non
 
 
 def readings_in_vain(stage: Stage, seconds: float) -> int:
-    """How often the master's state is asked for in that time."""
+    """Fail every read of the master's state for `seconds`, and return how many there were."""
     count, end = 0, stage.now + seconds
     while stage.now < end:
         stage.play("tick 5")
@@ -279,8 +281,7 @@ def assert_as_old(stage: Stage) -> None:
     ]
 
 
-def test_an_unknown_launch_had_room_for_its_database() -> None:
-    """As much as its disk allowed."""
+def test_the_quota_of_an_unrecorded_launch_is_derived_from_its_disk() -> None:
     stage = taken_over_from_4a3379c("", f"quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a b c")
@@ -288,8 +289,8 @@ def test_an_unknown_launch_had_room_for_its_database() -> None:
         assert (task.id[-2:], MemberSpec.from_json(task.data).quota_bytes) == ("-2", 1024**3)
 
 
-def test_the_volume_of_an_unknown_launch_is_no_room_in_its_sandbox() -> None:
-    """Mesos adds both up.  A record that was rebuilt has the volume's size."""
+def test_the_volume_of_an_unrecorded_launch_does_not_count_as_sandbox_disk() -> None:
+    """Mesos reports the sum of both.  A rebuilt record has the volume's size."""
     stage = taken_over_from_4a3379c("", f"disk=1024 quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     assert stage.model is not None
@@ -298,9 +299,11 @@ def test_the_volume_of_an_unknown_launch_is_no_room_in_its_sandbox() -> None:
     assert (best.disk, best.quota_bytes) == (1024, 1024**3)
 
 
-def test_the_next_scheduler_tries_again_what_failed_before_mesos_knows_the_first_tasks() -> None:
-    """After a power cut agents may have other ids, and the master says nothing of the former ones
-    for ten minutes."""
+def test_a_new_scheduler_retries_a_restart_before_old_tasks_are_reconciled() -> None:
+    """After a power cut, agents may have new IDs.
+
+    The master does not report on the old IDs for ten minutes.
+    """
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\netcd")
     for task in ("etcd-1-2", "etcd-1-3"):
@@ -310,7 +313,7 @@ def test_the_next_scheduler_tries_again_what_failed_before_mesos_knows_the_first
 
 
 def test_cloned_machines_of_one_name_are_told_apart_by_their_address() -> None:
-    """The one that is back first is not taken for another one that has moved."""
+    """The first machine to return is not mistaken for another one with a new address."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.model is not None
@@ -323,7 +326,7 @@ def test_cloned_machines_of_one_name_are_told_apart_by_their_address() -> None:
     assert [task.id for task in launched_last(stage, 1)] == ["etcd-3-1"]
 
 
-def test_a_machine_that_has_only_the_name_proves_nothing() -> None:
+def test_data_is_not_declared_lost_by_a_machine_with_only_the_same_name() -> None:
     """No etcd starts at the new address, and the machine with the data may still return."""
     stage = after_a_power_cut()
     stage.play("offers d:name=host-a")
@@ -336,8 +339,8 @@ def test_a_machine_that_has_only_the_name_proves_nothing() -> None:
     assert (spec.name, spec.host, spec.restores) == ("etcd-1", "10.0.0.97", False)
 
 
-def test_the_next_scheduler_knows_that_a_machine_has_only_the_address() -> None:
-    """Also if the member's end is told to that one: its data is still taken for lost by nobody."""
+def test_a_new_scheduler_remembers_that_only_the_machines_address_matched() -> None:
+    """When the new scheduler receives the task's failure, it does not declare the data lost."""
     stage = after_a_power_cut()
     stage.play("offers a:id=a2:name=host-z")
     assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-2"]

@@ -1,4 +1,4 @@
-"""Places cut out of offers: never more than was offered, and as many as there could be."""
+"""Placements never use more than was offered, and as many are found as fit."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ ranges = st.lists(
 
 @st.composite
 def resources(draw: st.DrawFn) -> tuple[Resource, ...]:
-    """Resources of one offer: several of a kind, reserved and unusable ones among them."""
+    """Draw the resources of one offer, including repeated, reserved and unusable ones."""
     made: list[Resource] = []
     for kind in draw(st.lists(st.sampled_from(["cpus", "mem", "disk", "ports"]), max_size=7)):
         tags = draw(st.sampled_from(TAGS))
@@ -58,7 +58,7 @@ def resources(draw: st.DrawFn) -> tuple[Resource, ...]:
 
 @st.composite
 def many_offers(draw: st.DrawFn) -> list[Offer]:
-    """Offers of up to four agents; often roomy, so that something fits."""
+    """Draw offers from up to four agents.  Many are large enough for a member."""
     made: list[Offer] = []
     for number in range(draw(st.integers(0, 6))):
         agent = draw(st.sampled_from("abcd"))
@@ -97,7 +97,7 @@ def key(resource: Resource) -> tuple[str, str]:
 
 
 def scalars(parts: Any) -> Counter[tuple[str, str]]:
-    """Thousandths of every scalar, by name and tags: exact sums."""
+    """Sum the scalar resources by name and tags, in thousandths to keep the sums exact."""
     counted: Counter[tuple[str, str]] = Counter()
     for part in parts:
         if part.name != "ports":
@@ -117,10 +117,9 @@ def by_agent(places: tuple[Placement, ...]) -> dict[str, list[Placement]]:
 
 
 @given(many_offers(), settings_of, st.integers(1, 6))
-def test_never_more_is_taken_than_was_offered(
+def test_placements_never_use_more_than_an_agent_offered(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
-    """Added up again per agent, the places hold no more of any resource than its offers do."""
     places = choose_placements(offers, count, settings)
     assert len(places) <= count
     for agent, cut in by_agent(places).items():
@@ -134,8 +133,9 @@ def test_never_more_is_taken_than_was_offered(
 
 
 @given(many_offers(), settings_of, st.integers(1, 6))
-def test_a_place_holds_a_member(offers: list[Offer], settings: Settings, count: int) -> None:
-    """Each place has what the settings ask for, and ports that nobody else has."""
+def test_each_placement_has_the_configured_resources_and_its_own_ports(
+    offers: list[Offer], settings: Settings, count: int
+) -> None:
     places = choose_placements(offers, count, settings)
     for place in places:
         total = scalars((*place.resources, *place.executor_resources))
@@ -155,10 +155,9 @@ def test_a_place_holds_a_member(offers: list[Offer], settings: Settings, count: 
 
 
 @given(many_offers(), settings_of, st.integers(1, 6), st.sets(st.sampled_from("abcd")))
-def test_one_member_on_an_agent(
+def test_an_agent_gets_at_most_one_member_unless_sharing_is_allowed(
     offers: list[Offer], settings: Settings, count: int, occupied: set[str]
 ) -> None:
-    """Unless it is allowed, no agent gets two, and one that has a member gets none."""
     placed = [make.member(number, agent) for number, agent in enumerate(sorted(occupied), 1)]
     places = choose_placements(offers, count, settings, placed)
     agents = [place.agent_id for place in places]
@@ -171,7 +170,6 @@ def test_one_member_on_an_agent(
 def test_the_order_of_offers_does_not_matter(
     offers: list[Offer], settings: Settings, count: int, shuffler: random.Random
 ) -> None:
-    """The same offers give the same places, however they came."""
     shuffled = list(offers)
     shuffler.shuffle(shuffled)
     assert choose_placements(shuffled, count, settings) == choose_placements(
@@ -180,7 +178,7 @@ def test_the_order_of_offers_does_not_matter(
 
 
 @given(many_offers(), settings_of, st.integers(1, 4), st.sets(st.sampled_from("abcd")))
-def test_shunned_agents_are_taken_last(
+def test_backed_off_agents_are_chosen_last(
     offers: list[Offer], settings: Settings, count: int, backed_off: set[str]
 ) -> None:
     """An agent that failed lately gets a member only if every other one with room has one."""
@@ -193,7 +191,7 @@ def test_shunned_agents_are_taken_last(
 
 
 def fits(offers: list[Offer], settings: Settings) -> bool:
-    """The dumb oracle: does one member fit on the agent of `offers`, tried by hand?"""
+    """Return whether one member fits on the agent of `offers`.  This is the naive oracle."""
     plain = [r for offer in offers for r in offer.resources if r.usable]
     for name, wanted in (
         ("cpus", settings.cpus),
@@ -209,8 +207,9 @@ def fits(offers: list[Offer], settings: Settings) -> bool:
 
 
 @given(many_offers(), settings_of, st.integers(1, 6))
-def test_what_fits_is_found(offers: list[Offer], settings: Settings, count: int) -> None:
-    """With one member per agent, as many places are found as agents have room."""
+def test_every_agent_with_room_can_get_a_placement(
+    offers: list[Offer], settings: Settings, count: int
+) -> None:
     agents = {offer.agent_id for offer in offers}
     with_room = sum(fits([o for o in offers if o.agent_id == a], settings) for a in agents)
     places = choose_placements(offers, count, settings)
@@ -224,23 +223,23 @@ def test_what_fits_is_found(offers: list[Offer], settings: Settings, count: int)
 
 
 @given(many_offers(), settings_of)
-def test_what_is_lacking_is_said(offers: list[Offer], settings: Settings) -> None:
-    """`describe_shortages` names exactly the hosts on which no member fits."""
+def test_shortages_name_exactly_the_hosts_on_which_no_member_fits(
+    offers: list[Offer], settings: Settings
+) -> None:
     said = describe_shortages(offers, settings)
     for agent in {offer.agent_id for offer in offers}:
         theirs = [offer for offer in offers if offer.agent_id == agent]
         assert (f"{theirs[0].hostname} (" in said) is not fits(theirs, settings)
 
 
-def test_sharing_spreads_first() -> None:
-    """When members may share agents, every agent gets one before any gets a second."""
+def test_every_agent_gets_one_member_before_any_gets_a_second() -> None:
     offers = [make.offer("a-1"), make.offer("b-1")]
     places = choose_placements(offers, 3, make.settings(single_instance_per_agent=False))
     assert [place.agent_id for place in places] == ["a", "b", "a"]
 
 
 def test_reserved_resources_are_taken_first() -> None:
-    """What is reserved for our role is of no use to others, so it goes first."""
+    """Other roles cannot use them anyway."""
     offer = make.offer("a-1")
     reserved = Resource(name="cpus", amount=0.4, tags=RESERVED)
     roomy = Offer(
@@ -272,7 +271,7 @@ def test_reserved_resources_are_taken_first() -> None:
 def test_ports_on_which_something_failed_are_taken_last(
     offered: tuple[tuple[int, int], ...], doubtful: tuple[int, ...], taken: tuple[int, int]
 ) -> None:
-    """Somebody else may listen on them."""
+    """Another process may be listening on them."""
     known = {"a": frozenset(doubtful), "b": frozenset((31002, 31004))}
     (place,) = choose_placements(
         [make.offer("a-1", ports=offered)], 1, make.settings(), doubtful=known
@@ -289,10 +288,10 @@ def test_ports_on_which_something_failed_are_taken_last(
         ((31000, 31001), 31007, 0),
     ],
 )
-def test_a_member_returns_with_a_port_for_metrics_if_there_is_one(
+def test_a_restarted_member_gets_a_metrics_port_if_one_is_free(
     offered: tuple[int, int], before: int, now: int
 ) -> None:
-    """Nobody depends on which one it is, and without one it serves all the same."""
+    """Any port will do, and the member also serves without one."""
     member = make.member(1, "a", metrics_port=before)
     claim = make.record(member).claim_of(member.name)
     offer = evolve(make.offer("a-1", ports=(offered,)), address=member.host)

@@ -1,4 +1,4 @@
-"""Every (phase, event) of the cluster's chart, and any events in any order."""
+"""Try every event in every phase of the cluster's chart, then random sequences of events."""
 
 from __future__ import annotations
 
@@ -177,14 +177,14 @@ def staged(story: str) -> Stage:
 
 @cache
 def model_of(name: str) -> tuple[Model, float]:
-    """The model that a story leads to, and the time then."""
+    """Return the model and the time at the end of the story `name`."""
     stage = staged(STORIES[name])
     assert stage.model is not None
     return stage.model, stage.now
 
 
 def commands_of(model: Model) -> Iterator[Command]:
-    """One command of each kind, of a member on record where it has one."""
+    """Yield commands of each kind.  They refer to a recorded member if there is one."""
     member = next((m for m in model.record.members if m.tasks), make.member(1, "a"))
     task = member.tasks[0]
     yield c.Subscribe(framework_id="")
@@ -236,7 +236,7 @@ def commands_of(model: Model) -> Iterator[Command]:
 
 
 def listings_of(model: Model) -> Iterator[Event]:
-    """etcd's list as recorded; with strangers; of another cluster; with nobody."""
+    """Yield member lists: as recorded, with unknown members, of another cluster, and empty."""
     entries = tuple(make.listed(m) for m in model.record.members)
     yield e.MembersListed(members=make.listing(*entries))
     for name in ("", "stranger"):
@@ -248,15 +248,15 @@ def listings_of(model: Model) -> Iterator[Event]:
 
 
 def reports_of(model: Model) -> Iterator[Event]:
-    """What executors may say: of this attempt and others, with a snapshot and without."""
+    """Yield executor reports for this attempt and for others, with and without a snapshot."""
     record = model.record
     under_way = record.reseed or record.restore
     attempt = under_way.generation if under_way else 1
     taken = SavedSnapshot(sha256="s", size=1, revision=9, applied_index=9, path="p")
     attempts = ((attempt, record.epoch), (0, 0), (attempt + 7, 99))
     outcomes = ((None, ""), (taken, "seed"), (None, "measure"))
-    # Each pair of an attempt and an outcome comes by turns: all of them with all members and
-    # standings would be nine times as many.
+    # Cycle through the pairs of attempt and outcome.  Combining each pair with every member and
+    # state would give nine times as many events.
     turns = itertools.cycle(itertools.product(attempts, outcomes))
     for member in ("etcd-1", "etcd-2", "etcd-4", "old"):
         for standing in ExecutorState:
@@ -274,7 +274,7 @@ def reports_of(model: Model) -> Iterator[Event]:
 
 
 BACKUP = backed_up.name_at(0)
-"""The one that is under way where the stories have one."""
+"""The name of the backup in progress, in the stories that have one."""
 
 POINT = RestorePoint(name=BACKUP, revision=9, taken_at=1.0, size=3, sha256="ab")
 
@@ -286,7 +286,7 @@ ALARMS = {"alarms": (Alarm(make.member_id("etcd-1"), "CORRUPT"), Alarm("id-77", 
 
 
 def events_of(model: Model) -> Iterator[Event]:
-    """Events of every class: of what is on record, of what is not, and the extremes."""
+    """Yield events of every class, about known and unknown objects, and with extreme values."""
     yield e.TimerFired()
     yield e.RecordLoaded(record=None)
     yield e.RecordLoaded(record=make.record())
@@ -439,7 +439,7 @@ IN_EACH_PHASE = (
     *("paused without a member", "lost", "lost with a stray", "restore to be chosen"),
     *("restore fetching", "uninstalling", "nothing to tear down", "closing", "closed"),
 )
-"""Of the stories, two that lead to each phase."""
+"""The names of two stories for each phase."""
 
 
 def test_the_models_cover_every_phase() -> None:
@@ -461,7 +461,7 @@ OF_THE_RECORD = (e.RecordLoaded, e.RecordUnavailable)
 
 
 def hold(event: Event, step: Step, now: float) -> None:
-    """What every step must be like."""
+    """Assert the properties that every step must have."""
     assert step.model.phase in make.CONTROLLER.chart.definition.states
     assert {type(command) for command in step.commands} <= KINDS
     assert step.wake_at is None or step.wake_at > now
@@ -478,9 +478,11 @@ def hold(event: Event, step: Step, now: float) -> None:
 
 
 @pytest.mark.parametrize("name", IN_EACH_PHASE)
-def test_every_event_in_every_phase(name: str) -> None:
-    """Each is a legal step; or IllegalEvent exactly where the chart says so, and then the model
-    stands.  An observation that is repeated costs a step, never a launch: level, not edge."""
+def test_every_event_is_handled_in_every_phase_unless_the_chart_forbids_it(name: str) -> None:
+    """A forbidden event raises IllegalEvent and leaves the model unchanged.
+
+    The controller is level-triggered, so a repeated observation launches and kills nothing.
+    """
     model, now = model_of(name)
     before = make.CONTROLLER.step(model, e.TimerFired(), now)
     repeatable = (e.TaskUpdated, e.MemberProbed, e.ProgressMade, e.OfferRescinded, e.AgentLost)
@@ -490,7 +492,7 @@ def test_every_event_in_every_phase(name: str) -> None:
                 make.CONTROLLER.step(model, event, now)
             continue
         if isinstance(event, OF_THE_RECORD) and not model.under_way(LoadRecord):
-            continue  # nobody can say this: the record is read only when asked for
+            continue  # these events occur only in response to LoadRecord
         step = make.CONTROLLER.step(model, event, now)
         hold(event, step, now)
         if isinstance(event, repeatable):
@@ -504,7 +506,7 @@ OF_THE_WORLD = (
     *(e.CommandDone, e.CommandFailed, e.CommandUnknown, e.SaveFailed),
     *(e.RecordLoaded, e.RecordUnavailable, e.RecordPutAside),
 )
-"""What is only said in answer to a command that is under way."""
+"""Events that occur only in response to a pending command."""
 ANYTHING = st.deferred(
     lambda: st.sampled_from(
         [x for x in events_of(model_of("healthy")[0]) if not isinstance(x, OF_THE_WORLD)]
@@ -517,7 +519,7 @@ REPEATED = (
     *(c.AbandonBackup, c.ReadLastWords, c.Revive, c.SignCertificate, c.Suppress),
     *(c.AcceptInverseOffers, c.ListSandbox, c.UnpublishSnapshot),
 )
-"""What goes by its own timers, or answers what somebody else repeats."""
+"""Commands that may repeat, on a timer or in response to a repeated event."""
 
 
 class AnyEvents(
@@ -525,8 +527,10 @@ class AnyEvents(
         make.CONTROLLER, lambda _, now: make.CONTROLLER.start(make.settings(), now), [ANYTHING]
     )
 ):
-    """Any events from any point of a cluster's life, amid commands that fail or come late, saves
-    that fail, and kills.  That it ends well, the simulation proves."""
+    """Random events after any story, with failed or late commands, failed saves and crashes.
+
+    This checks each step.  The simulation checks that the cluster recovers in the end.
+    """
 
     faults_stop = None
 
@@ -573,7 +577,8 @@ class AnyEvents(
         super().hear(event)
 
     def submit(self, command):
-        self.unsaved = False  # until it has read its record again, invariants allow questions alone
+        # Until the record is reloaded, the invariants allow only queries.
+        self.unsaved = False
         if isinstance(command, REPEATED):
             self.failed.clear()
             if command in self.under_way:

@@ -1,4 +1,4 @@
-"""What is under way is told as steps, each in its turn, in the stories of `scripts/`."""
+"""The progress steps that the status shows during the stories of `scripts/`."""
 
 from itertools import groupby
 from pathlib import Path
@@ -11,7 +11,7 @@ from tests.cluster.test_scripts import blocks
 
 
 def progress_in(name):
-    """What is under way after each block of the script."""
+    """Yield the progress after each block of the script `name`."""
     stage = Stage()
     for directives, expected in blocks((Path(__file__).parent / f"scripts/{name}.txt").read_text()):
         if expected is None:
@@ -21,7 +21,7 @@ def progress_in(name):
 
 
 def at_hand(name):
-    """The same in words, with the step at hand."""
+    """Yield the operation and its current step as text, after each block of the script."""
     for told in progress_in(name):
         if told is None:
             yield ""
@@ -74,13 +74,13 @@ RESTORING = [
         ("restart_leader", ["restarting etcd-1: stop it", ""]),
     ],
 )
-def test_steps_are_told_in_their_turn(script, steps):
-    """`""`: nothing is under way."""
+def test_progress_steps_are_reported_in_order(script, steps):
+    """An empty string means that no operation is in progress."""
     assert [step for step, _ in groupby(at_hand(script))] == steps
 
 
 def test_a_rollout_counts_the_members_that_are_done():
-    """Not step 1 of 3, then 1 of 2."""
+    """After step 1 of 3 comes step 2 of 3, not step 1 of 2."""
     counted = [(told.at, len(told.steps)) for told in progress_in("rollout") if told is not None]
     assert [step for step, _ in groupby(counted)] == [(0, 3), (1, 3)]
 

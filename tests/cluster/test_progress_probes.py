@@ -1,4 +1,4 @@
-"""Through whom proposals are made to show that a quorum commits them."""
+"""Which members receive the write probes that show that a quorum commits."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.cluster.stage import Stage
 
 
 def asked(story: str) -> set[str]:
-    """The members that are asked after `story`, whoever's turn it is."""
+    """Return the members that get a write probe after `story`, over a full rotation."""
     stage = Stage()
     for line in story.splitlines():
         stage.play(line)
@@ -24,18 +24,18 @@ def asked(story: str) -> set[str]:
     return found
 
 
-def test_every_voter_has_its_turn() -> None:
-    """One that does not commit may be at fault itself."""
+def test_write_probes_rotate_through_all_voters() -> None:
+    """A failed probe may be the fault of the member that received it."""
     assert asked("given healthy") == {"etcd-1", "etcd-2", "etcd-3"}
 
 
-def test_the_dead_are_not_asked() -> None:
-    """Only a time-out would come of it, and the cluster would not count as serving until then."""
+def test_dead_members_get_no_write_probe() -> None:
+    """The probe would time out, and until then the cluster would not count as serving."""
     assert asked("given healthy\nfailed etcd-2") == {"etcd-1", "etcd-3"}
 
 
-def test_nobody_is_asked_who_follows_a_dead_leader() -> None:
-    """Its followers hand proposals on to it until they have elected another one."""
+def test_followers_of_a_dead_leader_get_no_write_probe() -> None:
+    """They forward proposals to the dead leader until they have elected a new one."""
     assert asked("given healthy\nfailed etcd-1") == set()
     elected = "given healthy\nfailed etcd-1\netcd etcd-2 etcd-3 leader=etcd-3 term=3\ntick 3"
     assert asked(elected) == {"etcd-2", "etcd-3"}

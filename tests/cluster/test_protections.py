@@ -20,7 +20,7 @@ def backups(keep="48", target="s3://b/etcd", **fields):
 
 
 def after(*schedulers):
-    """The model of the last of these schedulers, each of which takes over from the one before."""
+    """Let each scheduler take over from the previous one, and return the last one's model."""
     stored = None
     for fields in schedulers:
         model = make.CONTROLLER.start(make.settings(**fields))

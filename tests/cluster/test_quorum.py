@@ -12,7 +12,7 @@ SIZES = range(1, 10)
 
 
 def smallest_intersecting(voters: int) -> int:
-    """The dumb way: the smallest size at which any two sets of voters have a voter in common."""
+    """Return the smallest size at which any two sets of voters overlap, by brute force."""
     names = range(voters)
     for size in range(1, voters + 1):
         sets = [set(some) for some in combinations(names, size)]
@@ -22,14 +22,13 @@ def smallest_intersecting(voters: int) -> int:
 
 
 @pytest.mark.parametrize("voters", SIZES)
-def test_a_quorum_is_the_smallest_set_that_meets_every_other(voters: int) -> None:
+def test_a_quorum_is_the_smallest_size_at_which_all_sets_overlap(voters: int) -> None:
     """Any two majorities intersect, and nothing smaller than a majority does."""
     assert quorum(voters) == smallest_intersecting(voters)
 
 
 @pytest.mark.parametrize("voters", SIZES)
-def test_what_is_tolerated_leaves_a_quorum(voters: int) -> None:
-    """As many may fail as leave a quorum, and not one more."""
+def test_tolerated_is_the_most_failures_that_leave_a_quorum(voters: int) -> None:
     assert has_quorum(voters - tolerated(voters), voters)
     assert not has_quorum(voters - tolerated(voters) - 1, voters)
 
@@ -40,7 +39,6 @@ def test_an_even_size_tolerates_no_more_than_the_odd_one_below(voters: int) -> N
     assert tolerated(voters) == tolerated(voters - 1)
 
 
-def test_nobody_is_no_quorum() -> None:
-    """A set of nobody decides nothing, not even of no voters."""
+def test_zero_voters_have_no_quorum() -> None:
     assert not has_quorum(0, 0)
     assert tolerated(0) == 0

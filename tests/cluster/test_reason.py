@@ -32,22 +32,22 @@ from etcdmesos.cluster.reason import Code, Reason, join_reasons
     ],
 )
 def test_a_reason_is_worded_by_its_code(reason, text):
-    """With its details; what is optional is left out, and what others said is not looked at."""
+    """Details are filled in, empty optional parts are omitted, and quoted text is not parsed."""
     assert str(reason) == text
 
 
-def test_a_sentence_is_one_line():
+def test_joined_reasons_form_one_line():
     said = Reason(Code.WAITING_FOR_MASTER, said="line one\n  line two")
     reasons = [said, Reason(Code.WAITING_FOR_STABLE_LEADER)]
     told = "waiting for the Mesos master: line one line two; waiting for a stable leader"
     assert join_reasons(reasons) == told
 
 
-def test_a_missing_detail_costs_no_answer():
+def test_a_missing_detail_is_shown_as_unknown():
     assert str(Reason(Code.QUORUM_LOST)) == "no quorum: writes have been unavailable since unknown"
 
 
-def test_details_are_json():
+def test_nested_reasons_serialize_to_json():
     because = (Reason(Code.START_TIMEOUT, started=1, size=3, seconds=60.0),)
     told = Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=because).to_json()
     assert json.loads(json.dumps(told))["about"]["because"][0]["about"]["started"] == 1

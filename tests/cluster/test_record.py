@@ -1,4 +1,4 @@
-"""The record's encoding: what is written is read back, and nothing else is taken for a record."""
+"""The record's encoding: records survive a round trip, and any other data is refused."""
 
 from __future__ import annotations
 
@@ -233,8 +233,7 @@ def test_different_records_have_different_bytes(one: Record, other: Record) -> N
 
 
 @given(records, st.data())
-def test_a_cut_record_is_damaged(record: Record, data: st.DataObject) -> None:
-    """No beginning of a record is a record."""
+def test_a_truncated_record_is_unreadable(record: Record, data: st.DataObject) -> None:
     encoded = encode(record)
     cut = encoded[: data.draw(st.integers(0, len(encoded) - 1))]
     with pytest.raises(RecordUnreadable):
@@ -242,8 +241,7 @@ def test_a_cut_record_is_damaged(record: Record, data: st.DataObject) -> None:
 
 
 @given(st.binary(max_size=50))
-def test_other_bytes_are_damaged(data: bytes) -> None:
-    """Whatever is stored, the answer is a record or RecordUnreadable, in one line."""
+def test_random_bytes_are_refused_with_a_one_line_error(data: bytes) -> None:
     with pytest.raises(RecordUnreadable) as caught:
         decode(data)
     assert "\n" not in str(caught.value)
@@ -251,7 +249,7 @@ def test_other_bytes_are_damaged(data: bytes) -> None:
 
 @given(records, st.data())
 def test_a_missing_or_unknown_field_is_damage(record: Record, data: st.DataObject) -> None:
-    """What must be there and what nobody knows are both refused; only defaults may be missing."""
+    """Only fields with a default may be missing."""
     raw: dict[str, Any] = json.loads(encode(record))
     required = data.draw(st.sampled_from(["schema", "cluster_name", "framework_name"]))
     without = {name: value for name, value in raw.items() if name != required}
@@ -261,7 +259,7 @@ def test_a_missing_or_unknown_field_is_damage(record: Record, data: st.DataObjec
 
 
 def kept(old: Any, new: Any) -> bool:
-    """Whether all that was in `old` is in `new`, which may have more fields."""
+    """Return whether `new` contains everything in `old`.  It may have more fields."""
     if isinstance(old, dict):
         return all(name in new and kept(value, new[name]) for name, value in old.items())
     if isinstance(old, list):
@@ -270,7 +268,7 @@ def kept(old: Any, new: Any) -> bool:
 
 
 @pytest.mark.parametrize("schema", [1, 2, 3])
-def test_an_older_record_is_read_as_the_present_one(schema: int) -> None:
+def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
     """These migrations only add fields.  test_record_migration.py covers schema 4."""
     old = (EXAMPLES / f"schema-{schema}.json").read_bytes()
     record = decode(old)
@@ -289,8 +287,8 @@ def test_every_older_schema_has_a_migration_and_an_example() -> None:
 
 
 @pytest.mark.parametrize("schema", [SCHEMA + 1, 0, None, "1", [1], True])
-def test_another_schema_is_refused(schema: object) -> None:
-    """The text names both schemas; only a higher one is a newer version's."""
+def test_an_unknown_schema_is_refused(schema: object) -> None:
+    """The error names both schemas.  Only a higher number raises RecordTooNew."""
     raw = {**json.loads(encode(RECORD)), "schema": schema}
     with pytest.raises(RecordUnreadable, match=f"knows {SCHEMA}") as caught:
         decode(json.dumps(raw).encode())
@@ -306,9 +304,8 @@ RESTORED_OF_87AFA97 = (
 )
 
 
-def test_the_release_before_reads_what_uses_nothing_new() -> None:
-    """Schedulers refuse a record with a field that they do not know, and the old one may have to be
-    installed again."""
+def test_the_previous_release_can_read_a_record_without_new_features() -> None:
+    """Schedulers refuse unknown fields, and an operator may have to downgrade."""
     released = json.loads((EXAMPLES.parent.parent / "released" / "87afa97.json").read_text())
     kinds = released["etcdmesos.cluster.state.record"]
 
@@ -336,13 +333,13 @@ def test_the_release_before_reads_what_uses_nothing_new() -> None:
     assert written["schema"] == 4
 
 
-def test_what_was_not_written_takes_its_default() -> None:
+def test_a_missing_optional_field_takes_its_default() -> None:
     """A record from before a field existed reads as if it held the default."""
     required = {"schema": SCHEMA, "cluster_name": "test", "framework_name": "etcd-test"}
     assert decode(json.dumps({**required, "target_size": 3}).encode()) == RECORD
 
 
-def test_a_member_from_before_placement_was_recorded() -> None:
+def test_an_old_member_without_placement_fields_is_still_read() -> None:
     """Its agent's region, zone and attributes are unknown, and all else is as it was."""
     old = {
         "name": "etcd-1",
@@ -370,6 +367,6 @@ def test_a_member_from_before_placement_was_recorded() -> None:
     assert (member.name, member.hostname, member.tasks[0].id) == ("etcd-1", "node-1", "etcd-1-1")
 
 
-def test_the_token_is_unlike_that_of_any_other_generation() -> None:
+def test_each_generation_has_its_own_cluster_token() -> None:
     """A new generation never takes part in the cluster of an older one."""
     assert evolve(RECORD, generation=1).cluster_token != evolve(RECORD, generation=2).cluster_token

@@ -112,7 +112,7 @@ def test_a_record_that_schema_4_would_misread_has_schema_5(fields):
 
 
 @pytest.mark.parametrize("why", ["a (point in time)", "a; warning: b", "a; skipped: b c"])
-def test_a_reason_changes_no_decision(why):
+def test_the_text_of_a_restores_reason_changes_no_decision(why):
     plain = evolve(RESTORED, why="REASON", by_operator=False, before="undo")
     [loaded] = decode(encode(evolve(EMPTY, restores=(evolve(plain, why=why),)))).restores
     assert earlier_restore([loaded], loaded.source, 0) is loaded

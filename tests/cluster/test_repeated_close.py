@@ -10,7 +10,7 @@ USERS = "etcd etcd-1 etcd-2 etcd-3 revision=9 auth-revision="
 
 
 def target_after_close(stage: Stage) -> str:
-    """What the other site finds at the moment when the command returns."""
+    """Run `close`, and return what a restore would find at the moment when it finishes."""
     assert "answer accepted" in stage.play("close")
     for _ in range(100):
         assert stage.model is not None

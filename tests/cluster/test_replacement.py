@@ -1,4 +1,4 @@
-"""Repairs are safe, whatever is seen."""
+"""Membership repairs are safe for any combination of member states."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SERVING = ("well", "away", "away for long", "gone and well")
 
 @st.composite
 def situations(draw: st.DrawFn) -> tuple[Model, MemberList, dict[str, str]]:
-    """A model, etcd's list, and how each member is: by name, one of STATES."""
+    """Draw a model, etcd's member list, and each member's entry of STATES by name."""
     size = draw(st.sampled_from([1, 3, 5]))
     count = draw(st.integers(1, size))
     states = {f"etcd-{n}": draw(st.sampled_from(STATES)) for n in range(1, count + 1)}
@@ -81,9 +81,9 @@ def situations(draw: st.DrawFn) -> tuple[Model, MemberList, dict[str, str]]:
 def test_a_removal_leaves_a_quorum_of_healthy_voters(
     case: tuple[Model, MemberList, dict[str, str]],
 ) -> None:
-    """Counted anew: of a started voter's removal, of a healthy one's, of a started stranger's.
+    """The test counts the quorum independently.
 
-    Whoever serves is never removed, whatever Mesos says of its task.
+    A started unknown member is never removed.  Neither is a serving one, whatever Mesos reports.
     """
     model, listing, states = case
     repair = next_repair(model, listing, assess(model, NOW), NOW)
@@ -104,10 +104,10 @@ def test_a_removal_leaves_a_quorum_of_healthy_voters(
 
 
 @given(situations())
-def test_nothing_is_removed_while_a_learner_is_yet_to_start(
+def test_no_listed_voter_is_removed_while_a_learner_has_yet_to_start(
     case: tuple[Model, MemberList, dict[str, str]],
 ) -> None:
-    """But the learner itself, a ghost, or what is off the list already."""
+    """The learner itself, an unknown member, or one that etcd no longer lists may be removed."""
     model, listing, _ = case
     members = tuple(
         evolve(m, step=Step.LAUNCHING) if m.role is Role.LEARNER else m

@@ -1,4 +1,4 @@
-"""What /stats, /members and /healthz say of a model."""
+"""The contents of /stats, /members and /healthz."""
 
 from __future__ import annotations
 
@@ -27,21 +27,21 @@ MEMBER_OF_THE_ORIGINAL = ("name", "host", "rpcPort", "clientPort", "httpPort", "
 
 
 def staged(story: str) -> tuple[Model, float]:
+    """Run the directives in `story`, and return the resulting model and time."""
     stage = Stage()
     stage.play(story)
     assert stage.model is not None
     return stage.model, stage.now
 
 
-def test_the_originals_counters_come_first() -> None:
-    """Tools made for the original find its fields, under their names, before any new one."""
+def test_stats_start_with_the_fields_of_the_original_etcd_mesos() -> None:
+    """Tools written for the original depend on these fields."""
     stats = report.stats(*staged("given healthy"))
     assert tuple(stats)[: len(STATS_OF_THE_ORIGINAL)] == STATS_OF_THE_ORIGINAL
     assert [stats[name] for name in STATS_OF_THE_ORIGINAL] == [3, 3, 0, 0, 0, 1]
 
 
-def test_the_originals_members_come_first() -> None:
-    """A member's first fields are the original's."""
+def test_members_start_with_the_fields_of_the_original_etcd_mesos() -> None:
     members = report.members(*staged("given healthy"))
     assert [member["name"] for member in members] == ["etcd-1", "etcd-2", "etcd-3"]
     for member in members:
@@ -51,8 +51,8 @@ def test_the_originals_members_come_first() -> None:
     assert (first["type"], first["slaveID"]) == ("new", "a")
 
 
-def test_a_status_changes_by_what_happens_alone() -> None:
-    """Who follows /v1/watch is sent nothing because time passes, and members are probed."""
+def test_the_status_of_an_idle_cluster_does_not_change_over_time() -> None:
+    """Clients of /v1/watch get no update merely because time passes and members are probed."""
     stage = Stage()
     stage.play("given healthy")
     assert stage.model is not None
@@ -61,8 +61,8 @@ def test_a_status_changes_by_what_happens_alone() -> None:
     assert v1.status(stage.model, stage.now) == before
 
 
-def test_a_quota_is_the_members_own() -> None:
-    """Another one by flag counts for those that are launched from then on."""
+def test_a_member_reports_the_quota_that_it_was_launched_with() -> None:
+    """A changed flag applies only to members that are launched afterwards."""
     model, now = staged("given healthy")
     before = [member["dbQuota"] for member in report.members(model, now)]
     other = evolve(model.settings, quota_bytes=2 * model.settings.quota_bytes)
@@ -70,15 +70,13 @@ def test_a_quota_is_the_members_own() -> None:
     assert [member["dbQuota"] for member in members] == before
 
 
-def test_one_member_leads() -> None:
-    """The leader is named once, by name in /stats and by flag in /members."""
+def test_stats_and_members_report_the_same_single_leader() -> None:
     model, now = staged("given healthy")
     assert report.stats(model, now)["leader"] == "etcd-1"
     assert [m["leader"] for m in report.members(model, now)] == [True, False, False]
 
 
-def test_the_dead_are_counted_and_do_not_serve() -> None:
-    """A member that ended is no running server; it is listed, with its task's state."""
+def test_a_dead_member_is_listed_as_failed_and_not_serving() -> None:
     model, now = staged('given healthy\netcd etcd-1 etcd-3\nfailed etcd-2 message="gone"\ntick 3')
     stats = report.stats(model, now)
     assert (stats["running_servers"], stats["failed_servers"], stats["healthy"]) == (2, 1, 1)
@@ -89,8 +87,7 @@ def test_the_dead_are_counted_and_do_not_serve() -> None:
     assert stats["findings"] == [dead]
 
 
-def test_a_lost_majority_does_not_look_like_one_dead_member() -> None:
-    """It is said first, with what follows; nobody hears that something is replaced."""
+def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
     lost = staged(
         "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20\nunreachable etcd-2 etcd-3\n"
         "running etcd-1 healthy=false\ntick 10"
@@ -104,8 +101,8 @@ def test_a_lost_majority_does_not_look_like_one_dead_member() -> None:
     assert [member["applyLag"] for member in report.members(*lost)] == [0, None, None]
 
 
-def test_what_is_not_known_yet_is_no_outage() -> None:
-    """A scheduler has heard that members run, and none of them has answered yet."""
+def test_members_that_have_not_responded_yet_are_not_an_outage() -> None:
+    """Mesos reports a running task, but no probe has finished yet."""
     story = (
         "given launched reseed_timeout=10\nstarting etcd-1 etcd-2 etcd-3\ntick 70\nrunning etcd-1"
     )
@@ -114,7 +111,7 @@ def test_what_is_not_known_yet_is_no_outage() -> None:
     assert "writes have stopped" not in stats["why"]
 
 
-def test_members_to_come_are_not_missing() -> None:
+def test_members_yet_to_be_added_are_not_reported_as_missing() -> None:
     """After `resize 5` all three serve."""
     assert (
         "3 of 3 members are serving; the target size is 5"
@@ -122,8 +119,8 @@ def test_members_to_come_are_not_missing() -> None:
     )
 
 
-def test_a_member_that_leaves_as_ordered_is_not_missed() -> None:
-    """Its etcd ends as soon as it hears of its removal, often before the answer to that is here."""
+def test_a_planned_removal_causes_no_warning_or_finding() -> None:
+    """The removed etcd exits at once, often before the scheduler has the response."""
     stage = Stage()
     stage.play("given healthy size=5\netcd etcd-1 etcd-2 etcd-3 etcd-4 etcd-5\ntick 3\nresize 3")
     assert stage.model is not None
@@ -161,8 +158,10 @@ def test_a_member_that_leaves_as_ordered_is_not_missed() -> None:
         ("given healthy\ndisconnected x", True, "healthy: 3 of 3 members"),
     ],
 )
-def test_healthz_is_the_clusters(story: str, good: bool, begins: str) -> None:
-    """/healthz tells of the cluster, not of the scheduler: one line, and a truth."""
+def test_healthz_reports_the_health_of_the_cluster_in_one_line(
+    story: str, good: bool, begins: str
+) -> None:
+    """The scheduler's own health, such as its connection to Mesos, does not count."""
     said, line = report.health(*staged(story))
     assert said is good
     assert line.startswith(begins)
@@ -173,8 +172,7 @@ def test_healthz_is_the_clusters(story: str, good: bool, begins: str) -> None:
     "story",
     ["start", "given connected\noffers a", "given launched", "given healthy", "given started"],
 )
-def test_everything_is_json(story: str) -> None:
-    """Both bodies can be sent as JSON in every phase, and agree on the members."""
+def test_stats_and_members_serialize_to_json_and_agree(story: str) -> None:
     model, now = staged(story)
     stats = json.loads(json.dumps(report.stats(model, now)))
     assert stats["members"] == json.loads(json.dumps(report.members(model, now)))

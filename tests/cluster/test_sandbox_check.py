@@ -1,4 +1,4 @@
-"""When an agent's listing saves the launch that would look for a member's data."""
+"""When listing a sandbox makes it unnecessary to launch a task that looks for a member's data."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Plays `scripts/*.txt`: prose, then blocks of directives, `----`, and what they led to.
+"""Run `scripts/*.txt`.  Each has prose, then blocks of directives, `----` and expected output.
 
-`pytest tests/cluster/test_scripts.py --rewrite` writes what the controller does now into them;
-commit that only if you understand the difference.  The directives are in `stage.py`.
+`pytest tests/cluster/test_scripts.py --rewrite` updates the expected output.  Commit the result
+only if you understand the difference.  The directives are in `stage.py`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ RULE = "----"
 
 
 def blocks(text: str) -> Iterator[tuple[str, str | None]]:
-    """(directives or prose, expected output or None) of a script, in order."""
+    """Yield (directives, expected output) for each block of a script, or (prose, None)."""
     for part in re.split(r"\n\n+", text.strip("\n")):
         head, rule, expected = part.partition(f"\n{RULE}")
         yield head, expected.strip("\n") if rule else None
@@ -34,7 +34,7 @@ def opening(name: str, count: int) -> str:
 
 
 def played(text: str) -> str:
-    """The script `text` with what its directives lead to now."""
+    """Run the script `text`, and return it with the actual output in place of the expected."""
     stage, parts = Stage(), []
     for head, expected in blocks(text):
         directives = "\n".join(line for line in head.splitlines() if not line.startswith("#"))
@@ -46,7 +46,7 @@ def played(text: str) -> str:
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_script(path: Path, request: pytest.FixtureRequest) -> None:
-    """Every block of directives leads to what is written below it."""
+    """Every block of directives produces the output that is written below it."""
     text = path.read_text(encoding="utf-8")
     now = played(text)
     if request.config.getoption("--rewrite"):
@@ -57,7 +57,7 @@ def test_script(path: Path, request: pytest.FixtureRequest) -> None:
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_a_script_opens_with_prose(path: Path) -> None:
-    """A script first tells its story; a regression also says which bug it keeps away."""
+    """A regression script must also describe the bug of the original etcd-mesos."""
     prose, expected = next(blocks(path.read_text(encoding="utf-8")))
     assert expected is None
     assert prose[0].isupper()

@@ -1,4 +1,4 @@
-"""Agents are selected as a dumb search of everything would: no constraint broken, none missed."""
+"""Agent selection matches a brute-force search: it breaks no constraint and misses no agent."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FIELDS = ("hostname", "@zone", "rack")
 
 
 def allowed(constraint: Constraint, one: Offer | Member, placed: Sequence[Offer | Member]) -> bool:
-    """The dumb oracle, from Marathon's documentation: may one more member run there?"""
+    """Return whether `constraint` admits the agent.  This oracle follows Marathon's docs."""
 
     def read(agent: Offer | Member) -> str | None:
         if constraint.field == "hostname":
@@ -59,7 +59,7 @@ def allowed(constraint: Constraint, one: Offer | Member, placed: Sequence[Offer 
 def kept(
     chosen: Sequence[Offer | Member], constraints: Sequence[Constraint], placed: Sequence[Member]
 ) -> bool:
-    """Whether the agents may get their members one after the other in this order."""
+    """Return whether placing members on `chosen`, in that order, meets the constraints."""
     beside: list[Offer | Member] = list(placed)
     for one in chosen:
         if not all(allowed(constraint, one, beside) for constraint in constraints):
@@ -75,7 +75,7 @@ def most(
     placed: Sequence[Member],
     copies: int,
 ) -> int:
-    """By trying all orders: how many of `count` members can be placed, `copies` on an agent."""
+    """Return how many of `count` members fit with `copies` per agent, by trying all orders."""
     busy = {member.agent_id for member in placed} if copies == 1 else set()
     free = [offer for offer in offers if offer.agent_id not in busy for _ in range(copies)]
     for number in range(min(count, len(free)), 0, -1):
@@ -103,7 +103,7 @@ wherever = st.sampled_from(["a", "a", "b", "b", "c", ""])
 
 @st.composite
 def worlds(draw: st.DrawFn) -> tuple[list[Offer], list[Member]]:
-    """Up to five agents that offer, some members that are placed already, here and elsewhere."""
+    """Draw offers from up to five agents, and members already placed on these or others."""
     offers = []
     for agent in "pqrst"[: draw(st.integers(0, 5))]:
         rack, zone = draw(wherever), draw(wherever)
@@ -122,10 +122,9 @@ wanted = st.lists(constraints_of(), max_size=3).map(tuple)
 
 
 @given(worlds(), wanted, st.integers(1, 4))
-def test_every_constraint_is_kept_and_no_place_is_missed(
+def test_selection_meets_all_constraints_and_matches_brute_force(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
-    """As many members get a place as trying everything would place, each within every rule."""
     offers, placed = world
     settings = make.settings(constraints=constraints)
     places = choose_placements(offers, count, settings, placed)
@@ -139,10 +138,10 @@ def test_every_constraint_is_kept_and_no_place_is_missed(
 
 
 @given(worlds(), wanted, st.integers(1, 3))
-def test_the_same_when_members_may_share_an_agent(
+def test_selection_matches_brute_force_when_members_may_share_an_agent(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
-    """With room for two on each agent."""
+    """Each agent has room for two members."""
     offers, placed = world
     settings = make.settings(constraints=constraints, single_instance_per_agent=False)
     places = choose_placements(offers[:4], count, settings, placed)
@@ -152,10 +151,10 @@ def test_the_same_when_members_may_share_an_agent(
 
 
 @given(worlds(), wanted, st.integers(1, 4))
-def test_what_is_excluded_is_said(
+def test_each_excluded_agent_is_reported_with_its_constraint(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
-    """While members lack a place, every agent that gets none is excluded by one of the rules."""
+    """Exclusions are reported only while some members cannot be placed."""
     offers, placed = world
     settings = make.settings(constraints=constraints)
     places = choose_placements(offers, count, settings, placed)
@@ -170,7 +169,7 @@ def test_what_is_excluded_is_said(
 
 @given(worlds(), st.integers(1, 4), st.sets(st.sampled_from("pqrst")))
 @example(([], []), 3, set())
-def test_zones_are_spread_over(
+def test_members_are_spread_across_zones_by_default(
     world: tuple[list[Offer], list[Member]], count: int, backed_off: set[str]
 ) -> None:
     """Without any rule, each member goes to a zone with the fewest members that still has room,
@@ -187,8 +186,8 @@ def test_zones_are_spread_over(
         del left[place.agent_id]
 
 
-def test_agents_where_nothing_works_are_the_last_choice() -> None:
-    """They come after those of any other zone; where one failed lately, after those of the same."""
+def test_avoided_agents_are_chosen_last() -> None:
+    """Avoidance outweighs the spread across zones, but a mere backoff does not."""
     offers = [evolve(make.offer(f"{agent}-1"), zone=zone) for agent, zone in ("pa", "qb", "rb")]
     there = [evolve(make.member(1, "x"), zone="b")]
     one = make.settings(1)
@@ -211,8 +210,7 @@ def test_zones_of_different_regions_are_different() -> None:
     assert [p.agent_id for p in choose_placements(offers, 2, make.settings())] == ["p", "r"]
 
 
-def test_the_preferred_agent_is_given_up_for_the_gang() -> None:
-    """Where the obvious choice leaves others without a place, another one is found."""
+def test_the_preferred_agent_is_skipped_if_that_lets_all_members_fit() -> None:
     racks = {"p": ("r1", "a"), "q": ("r1", "b"), "r": ("r2", "a")}
     offers = [
         evolve(make.offer(f"{agent}-1"), zone=zone, attributes={"rack": rack})
@@ -222,8 +220,8 @@ def test_the_preferred_agent_is_given_up_for_the_gang() -> None:
     assert [place.agent_id for place in choose_placements(offers, 2, settings)] == ["q", "r"]
 
 
-def test_a_large_contrary_world_takes_few_steps() -> None:
-    """Where a hundred agents cannot hold the gang, that is found out without trying them all."""
+def test_the_search_ends_on_many_agents_with_unsatisfiable_constraints() -> None:
+    """Trying every combination of a hundred agents would take far too long."""
     offers = [
         evolve(
             make.offer(f"{number:03}-1"),

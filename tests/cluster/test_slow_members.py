@@ -199,7 +199,7 @@ def test_an_alarm_is_not_forgotten_while_it_cannot_be_read():
         ),
     ],
 )
-def test_no_false_alarm(trouble, seconds):
+def test_harmless_slowness_causes_no_finding_and_no_action(trouble, seconds):
     cluster = Cluster.healthy()
     for behaviour, duration in ((trouble, seconds), ("", 4), ("", 30)):
         assert actions(cluster.suffer(behaviour, duration)) == []

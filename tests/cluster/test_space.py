@@ -15,7 +15,7 @@ MIB = 1024 * 1024
 
 
 def probed(sizes: Iterable[tuple[float, float]], more: str = "") -> Stage:
-    """One member with a quota of 1000 MiB; (file, in use) in MiB for each 10 seconds."""
+    """Probe a member with a 1000 MiB quota.  `sizes` has (file, in use) in MiB for each 10 s."""
     stage = Stage()
     stage.play(f"given healthy size=1 quota_bytes={1000 * MIB}")
     for size, in_use in sizes:
@@ -29,7 +29,7 @@ def warnings(stage: Stage) -> list[str]:
     return [f"{finding.kind.value}: {finding.text}" for finding in found]
 
 
-def test_warns_from_80_percent() -> None:
+def test_the_warning_starts_at_80_percent_of_the_quota() -> None:
     assert warnings(probed([(799, 700)])) == []
     [warning] = warnings(probed([(800, 700)]))
     assert warning == (
@@ -38,7 +38,7 @@ def test_warns_from_80_percent() -> None:
     )
 
 
-def test_the_warning_clears() -> None:
+def test_the_warning_clears_when_the_database_shrinks() -> None:
     assert warnings(probed([(900, 500), (500, 500)])) == []
 
 
@@ -79,13 +79,13 @@ OUTLOOKS = {
 
 
 @pytest.mark.parametrize("case", OUTLOOKS)
-def test_estimates_the_time_left(case: str) -> None:
+def test_the_warning_estimates_the_time_until_the_database_is_full(case: str) -> None:
     sizes, outlook = OUTLOOKS[case]
     [warning] = warnings(probed(sizes))
     assert outlook in warning
 
 
-def test_a_new_scheduler_measures_again() -> None:
+def test_a_new_scheduler_measures_the_growth_again() -> None:
     stage = probed([(n, n) for n in RISE])
     stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 reconciled\ntick 10")
     [warning] = warnings(stage)

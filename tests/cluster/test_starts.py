@@ -25,7 +25,7 @@ def says(stage: Stage) -> str:
 
 
 def launched() -> Stage:
-    """A new cluster whose tasks have just been launched."""
+    """Return a new cluster whose tasks have just been launched."""
     stage = Stage()
     stage.play("start\nrecord none\nsubscribed fw-1\ntick 1\nstate\noffers a b c")
     assert "Mesos has not reported on etcd-1 yet" in says(stage)
@@ -33,7 +33,7 @@ def launched() -> Stage:
 
 
 def restarted_after(**details) -> Stage:
-    """etcd-1 has failed, and is launched again on its data."""
+    """Return a cluster in which etcd-1 has failed and was relaunched with its data."""
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 sandbox=/1\netcd etcd-2 etcd-3")
     report(stage, "etcd-1-1", TaskState.FAILED, **details)

@@ -1,4 +1,4 @@
-"""Which etcd may join which, by etcd's own guides; also versions that no test can run."""
+"""Which etcd versions may join a cluster, by etcd's upgrade guides.  No real etcd runs here."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tests.cluster.stage import Stage
         # `etcdctl downgrade enable 3.5`, and a cluster whose oldest member has just left.
         ("3.5.30", "3.6.14", "3.5.0", ""),
         ("3.4.23", "3.5.30", "3.4.0", ""),
-        # Of a cluster that has not decided yet, and of one that does not tell.
+        # A cluster that has not decided its version yet, and one that does not report it.
         ("3.5.30", "3.5.30", "3.0.0", ""),
         ("3.4.23", "3.5.30", "", "too old for a cluster of version 3.5"),
         ("3.6.14", "3.4.23", "3.4.0", "runs 3.4.23; start the scheduler with etcd 3.5 first"),
@@ -45,8 +45,10 @@ from tests.cluster.stage import Stage
         ("3.5.30", "an etcd of our own", "3.5.0", ""),
     ],
 )
-def test_what_may_join(given: str, runs: str, cluster: str, says: str) -> None:
-    """etcd goes by the cluster's version, and from one minor version to the next."""
+def test_only_a_compatible_etcd_version_may_join(
+    given: str, runs: str, cluster: str, says: str
+) -> None:
+    """etcd checks against the cluster version, and upgrades one minor version at a time."""
     stage = Stage()
     everybody = f"etcd etcd-1 etcd-2 etcd-3 runs={runs.replace(' ', '-')} version={cluster}"
     stage.play(f"given healthy {f'etcd={given}' if given else ''}\n{everybody}\ntick 15")
@@ -67,7 +69,6 @@ def test_what_may_join(given: str, runs: str, cluster: str, says: str) -> None:
         ("3.4.23", "", True),
     ],
 )
-def test_which_backups_are_restored(given: str, taken: str, fits: bool) -> None:
-    """Any of the same minor version, or of an older one."""
+def test_a_backup_from_a_newer_minor_version_is_refused(given: str, taken: str, fits: bool) -> None:
     settings = make.settings(artifacts=make.artifacts(etcd_version=given))
     assert (backup_version_blocker(make.CONTROLLER.start(settings), "b", taken) is None) is fits

@@ -1,4 +1,4 @@
-"""Volumes of members that left: whose are destroyed, and when."""
+"""Which volumes of former members are destroyed, and when."""
 
 from __future__ import annotations
 
@@ -41,27 +41,27 @@ MEMBERS = [make.member(n, agent, volume=512.0, sandbox="/s") for n, agent in enu
 
 
 def record(*members: int, **changes: object) -> Record:
-    """Of those of the three members."""
+    """Return a record with the MEMBERS that have these numbers."""
     kept = [member for member in MEMBERS if member.number in members]
     return make.record(*kept, framework_id="fw", served=True, generation=1, **changes)
 
 
 def in_charge(record: Record, **changes: object) -> Model:
-    """Of a connected scheduler."""
+    """Return the model of a subscribed scheduler that has loaded `record`."""
     model = make.CONTROLLER.start(make.settings())
     links = {"store": StoreLink(loaded=True), "mesos": MesosLink(subscribed=True)}
     return evolve(model, record=record, **{**links, **changes})
 
 
 def leaving(record: Record, *members: int, keep: float = 0.0) -> Record:
-    """`record` after those of the three members have left."""
+    """Return `record` after the volumes of the MEMBERS with these numbers were retired."""
     context = Context(model=in_charge(record), event=TimerFired(), now=0.0)
     gone = [member for member in MEMBERS if member.number in members]
     return retire_volumes(context, gone, keep=keep).model.record
 
 
 def of_etcd_2(record: Record) -> Offer:
-    """The volume of etcd-2 on agent b, and cpus."""
+    """Return an offer from agent b with the volume and the reserved CPUs of etcd-2."""
     claim = record.claim_of("etcd-2")
     free = [Resource(name=name, amount=9.0, tags={"role": "*"}) for name in ("cpus", "disk")]
     cpus, disk = as_reserved(free, claim, "etcd", "")
@@ -69,8 +69,7 @@ def of_etcd_2(record: Record) -> Offer:
 
 
 def destroyed(record: Record, now: float, *, serving: bool = True) -> tuple[list[str], list[str]]:
-    """(volumes that are destroyed, names of what is given back) when agent b offers the volume of
-    etcd-2, and what was reserved with it."""
+    """Offer etcd-2's volume.  Return the destroyed volume IDs and the unreserved resources."""
     offer = of_etcd_2(record)
     model = in_charge(record, offers={"b-1": HeldOffer(offer=offer, since=now)})
     if serving:
@@ -83,13 +82,13 @@ def destroyed(record: Record, now: float, *, serving: bool = True) -> tuple[list
 
 
 def test_the_volume_of_a_member_that_was_replaced_is_destroyed() -> None:
-    """All that was reserved with it is free again."""
+    """The resources that were reserved with it are released too."""
     left = leaving(record(1, 3), 2)
     assert destroyed(left, 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
 def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
-    """ZooKeeper takes 1 MB.  Whichever is offered after all is found again."""
+    """A znode holds at most 1 MB.  A forgotten volume is tracked again once it is offered."""
     now = record(1, 3)
     for number in range(1, 4001):
         one = make.member(number, "b", volume=512.0, sandbox="/s")
@@ -101,8 +100,8 @@ def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
     assert found.volumes_left[-1].member == found.leftovers[0].name == "etcd-2"
 
 
-def test_the_volume_of_a_member_on_record_is_never_destroyed() -> None:
-    """Nor that of one which comes back if a restore fails, even if a planner proposes it."""
+def test_the_volume_of_a_recorded_member_is_never_destroyed() -> None:
+    """This includes lost members, which return to the record if a restore fails."""
     assert destroyed(leaving(record(1, 2, 3), 2), 1.0) == ([], ["cpus"])
     restoring = evolve(record(), lost_members=record(1, 2, 3).members)
     assert destroyed(leaving(restoring, 2), 1.0) == ([], ["cpus"])
@@ -116,20 +115,20 @@ def test_without_a_quorum_no_volume_with_data_is_destroyed() -> None:
     assert destroyed(empty, 1.0, serving=False) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_what_a_new_cluster_may_lack_is_kept_for_a_day() -> None:
-    """Its cpus and memory are free at once: new members need them."""
+def test_a_retained_volume_is_destroyed_after_a_day_or_on_uninstall() -> None:
+    """Its CPUs and memory are released at once, because new members need them."""
     left = leaving(record(1), 2, 3, keep=DAY)
     assert destroyed(left, 1.0) == ([], ["cpus"])
     assert destroyed(left, DAY + 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
     assert destroyed(evolve(left, uninstalling=True), 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_what_was_destroyed_is_forgotten_without_another_offer() -> None:
+def test_a_destroyed_volume_is_forgotten_without_another_offer() -> None:
     """An agent with nothing left to offer would keep an uninstall waiting."""
     left = leaving(record(1, 3), 2)
     asked = evolve(left, volumes_left=tuple(evolve(v, asked=10.0) for v in left.volumes_left))
     model = evolve(make.CONTROLLER.start(make.settings()), record=asked)
-    # While nobody is subscribed, nothing is offered, destroyed or not.
+    # An unsubscribed scheduler gets no offers, so their absence proves nothing.
     away = plan_volumes(Context(model=model, event=TimerFired(), now=100.0))
     assert away.model.record.volumes_left
     model = evolve(model, mesos=MesosLink(subscribed=True, subscribed_at=101.0))
@@ -140,24 +139,23 @@ def test_what_was_destroyed_is_forgotten_without_another_offer() -> None:
     assert settled.model.record.volumes_left == ()
 
 
-def test_what_an_agent_still_has_of_a_member_that_is_forgotten_is_given_back() -> None:
-    """It was without power when it should have; the volume is kept until it has been read."""
+def test_a_forgotten_members_volume_is_destroyed_only_after_it_was_read() -> None:
+    """Its agent was down when the volume should have been destroyed."""
     found = with_unknown_volumes(record(1, 3), [of_etcd_2(record())], 5.0, DAY)
     assert [(left.member, left.until) for left in found.volumes_left] == [("etcd-2", DAY + 5.0)]
     assert destroyed(found, DAY + 6.0) == ([], ["cpus"])
     assert destroyed(evolve(found, leftovers=()), DAY + 6.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_what_is_known_or_of_others_is_not_found() -> None:
+def test_known_and_foreign_volumes_are_not_recorded_as_unknown() -> None:
     for known in (record(1, 2, 3), leaving(record(1, 3), 2)):
         assert with_unknown_volumes(known, [of_etcd_2(known)], 5.0, DAY) is known
     others = record(1, cluster_name="another")
     assert with_unknown_volumes(others, [of_etcd_2(record())], 5.0, DAY) is others
 
 
-def test_a_volume_is_gone_with_its_agent() -> None:
-    """Its agent is asked about as long as it offers nothing.  Mesos says of no agent that it is
-    gone for good, but of every task that was there."""
+def test_a_volume_is_forgotten_when_its_agent_is_marked_gone() -> None:
+    """Mesos reports a gone agent only through its tasks, so the scheduler reconciles those."""
     left = leaving(record(1, 3), 2)
     link = MesosLink(subscribed=True)
     model = evolve(make.CONTROLLER.start(make.settings()), record=left, mesos=link)
@@ -171,7 +169,7 @@ def test_a_volume_is_gone_with_its_agent() -> None:
 
 
 def on_volumes() -> StageWithHistory:
-    """A healthy cluster with volumes, and its history."""
+    """Return a healthy cluster with volumes, on a stage that keeps a history."""
     stage = StageWithHistory()
     stage.play("given healthy role=etcd volume=512\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     return stage
@@ -182,7 +180,7 @@ def history(stage: StageWithHistory) -> list[str]:
 
 
 def test_the_volume_on_an_agent_that_was_marked_gone_is_named() -> None:
-    """Once, when the scheduler stops tracking it."""
+    """It is logged once, when the scheduler stops tracking it."""
     stage = on_volumes()
     stage.play("etcd etcd-1 etcd-3\ngone_by_operator etcd-2\ntick 8\noutcome done remove etcd-2")
     stage.play("tick 30")
@@ -191,8 +189,8 @@ def test_the_volume_on_an_agent_that_was_marked_gone_is_named() -> None:
 
 
 def test_an_uninstall_waits_for_hosts_that_may_be_back_under_another_id() -> None:
-    """They offer the volume of the agent that is gone; once the framework has ended, nobody could
-    destroy it."""
+    """Such a host offers the old agent's volume, which the framework cannot destroy after its
+    teardown."""
     stage = on_volumes()
     stage.play("operator uninstall\ntick 1\netcd\ngone_by_operator etcd-1 etcd-2 etcd-3")
     assert "tear the framework down" not in stage.play(f"tick {VOLUME_REOFFER_SECONDS - 2:g}")
@@ -213,8 +211,7 @@ def test_an_uninstall_names_the_volumes_on_absent_agents(absent: str) -> None:
     assert named in stage.play("framework-refused Framework has been removed\noutcome done delete")
 
 
-def test_an_uninstall_names_what_it_waits_for() -> None:
-    """The member whose volume is left, and the machine."""
+def test_an_uninstall_names_the_members_and_hosts_whose_volumes_remain() -> None:
     left = evolve(leaving(record(), 1, 2, 3), uninstalling=True)
     model = evolve(make.CONTROLLER.start(make.settings()), record=left, phase="uninstalling")
     sentence = why(model, 1.0)
@@ -223,8 +220,8 @@ def test_an_uninstall_names_what_it_waits_for() -> None:
         assert member.hostname in sentence
 
 
-def test_an_uninstall_ends_though_somebody_has_removed_a_volume() -> None:
-    """The agent offers all but that.  At first another framework of the role may be holding it."""
+def test_an_uninstall_finishes_although_a_volume_was_removed_by_hand() -> None:
+    """It waits for a while first, because another framework of the role may hold the offer."""
     left = evolve(leaving(record(1, 3), 2), uninstalling=True)
     model = make.CONTROLLER.start(make.settings())
     rest = {"b-1": HeldOffer(offer=make.offer("b-1", "b"), since=0.0)}
@@ -249,10 +246,12 @@ def test_status_says_whose_reservations_leave_too_little_room() -> None:
     assert "excluded=1 agent excluded by what framework fw has reserved" in stage.lines[-1]
 
 
-def test_whose_data_is_gone_leaves_his_room_to_the_member_that_is_restored() -> None:
-    """If there is no other, or a lost cluster could never be restored where each agent has room for
-    one volume.  Not before the backup is known to be sound, as people may save something; and what
-    others have on theirs stays, as they go on from it if the restore is given up."""
+def test_a_restore_that_lacks_room_frees_the_volumes_whose_data_is_gone() -> None:
+    """Otherwise a lost cluster could not be restored on agents with room for only one volume.
+
+    The backup is verified first, because an operator might still salvage something.  Volumes with
+    data stay, because their members restart from them if the restore is abandoned.
+    """
     stage = Stage()
     stage.play("given healthy role=etcd volume=512 backups=yes\ncatalogue 1800")
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1")

@@ -1,4 +1,4 @@
-"""Agents that Mesos does not offer are among those that status counts."""
+"""The status explains why Mesos does not offer some agents."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.cluster.stage import Stage
 
 
 def test_status_says_why_an_agent_is_not_offered() -> None:
-    """Unless it is offered after all."""
+    """The explanation is dropped once the agent is offered."""
     stage = Stage()
     stage.play("given connected")
     assert stage.model is not None
@@ -27,7 +27,7 @@ def test_status_says_why_an_agent_is_not_offered() -> None:
 
 
 def test_status_says_when_a_quota_keeps_a_new_cluster_on_one_agent() -> None:
-    """It would wait for ever.  One that has nothing to do with it is not blamed."""
+    """The bootstrap would wait forever.  A quota that is large enough is not blamed."""
     for left, blamed in ((4.0, True), (6.0, False)):
         stage = Stage()
         stage.play("given connected")
@@ -43,14 +43,14 @@ def test_status_says_when_a_quota_keeps_a_new_cluster_on_one_agent() -> None:
 
 
 def lacks_a_member() -> Stage:
-    """A cluster on the agents a, b and c that is to get a fourth member."""
+    """Return a cluster on the agents a, b and c that needs a fourth member."""
     stage = Stage()
     stage.play("given healthy\nresize 4")
     return stage
 
 
-def test_a_living_cluster_that_gets_no_offers_finds_out_why() -> None:
-    """Agents were drained since it began.  The master's state is large, so it is read seldom."""
+def test_a_running_cluster_without_offers_reads_the_masters_state() -> None:
+    """Agents may have been drained since the start.  The state is large, so reads are rare."""
     stage = lacks_a_member()
     read = "read the master's state"
     assert read not in stage.play("tick 20")
@@ -63,8 +63,8 @@ def test_a_living_cluster_that_gets_no_offers_finds_out_why() -> None:
     assert read in stage.play("tick 200")
 
 
-def test_an_agent_that_has_a_member_is_not_said_to_be_too_small() -> None:
-    """No room there would help."""
+def test_an_agent_that_has_a_member_is_not_reported_as_too_small() -> None:
+    """More resources on that agent would not help."""
     stage = lacks_a_member()
     stage.play("offers a:cpus=0.1 b:cpus=0.1 d:cpus=0.1")
     assert "waiting_for_room(excluded=1 agent excluded by cpus < 1)" in stage.lines[-1]

@@ -1,7 +1,7 @@
-"""A world after the loss of a majority: survivors that obey orders, and the scheduler.
+"""A simulated cluster that has lost its majority, for testing reseeds.
 
-Executors do what `protocol/orders.py` promises of them; etcd answers as such members would.
-Messages may be lost.
+The surviving executors follow `protocol/orders.py`, and their etcd responds according to their
+state.  Messages may be lost.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from tests.cluster.taken_over import World, alone, identity
 
 @define
 class Survivor:
-    """A living executor with its member; `index` is how far its log is committed."""
+    """A running executor and its member.  `index` is the member's commit index."""
 
     member: Member
     index: int
     answers: bool = True
-    """Its etcd answers on its own data; otherwise only as a seed."""
+    """Whether etcd responds while it runs on its original data.  A seed always responds."""
     bad_disk: bool = False
-    """Nothing can be restored on it."""
+    """Whether restoring a snapshot fails on this agent."""
     deaf: bool = False
-    """Orders do not reach it."""
+    """Whether all commands to this executor are lost."""
     epoch: int = 0
     generation: int = 0
     standing: ExecutorState = ExecutorState.UNHELD
@@ -46,7 +46,7 @@ class Survivor:
         return self.member.tasks[-1].id
 
     def obey(self, order: orders.Order) -> Report | None:
-        """Carry `order` out, as an executor would; None: nothing is said."""
+        """Execute `order` as an executor would.  Return the report, or None if there is none."""
         if self.deaf or not isinstance(order, orders.ReseedOrder):
             return None
         if order.epoch >= self.epoch and order.generation >= self.generation:
@@ -69,18 +69,18 @@ class Survivor:
         match order:
             case orders.TakeSnapshot():
                 if self.standing is ExecutorState.UNHELD and self.answers:
-                    self._save()
+                    self._save_snapshot()
             case orders.Hold(in_force=in_force):
-                # As the executors have it: in the generation of its own seed, a hold is late.
+                # Like a real executor, ignore a Hold that arrives after this generation's Seed.
                 if self.seeded_in != order.generation:
                     assert not self.seeded_in or self.seeded_in > in_force
                     self.standing, self.seeded_in = ExecutorState.HELD, 0
             case orders.MeasureCopy():
-                self._save()
+                self._save_snapshot()
             case orders.Seed() if not self.seeded_in:
-                taken = self.snapshot
-                assert taken is not None
-                assert taken.sha256 == order.snapshot_sha256
+                snapshot = self.snapshot
+                assert snapshot is not None
+                assert snapshot.sha256 == order.snapshot_sha256
                 assert self.standing is ExecutorState.HELD
                 if self.bad_disk:
                     self.failed = "seed"
@@ -91,7 +91,7 @@ class Survivor:
             case _:
                 pass
 
-    def _save(self) -> None:
+    def _save_snapshot(self) -> None:
         self.snapshot = SavedSnapshot(
             sha256=f"{self.member.name}@{self.index}",
             size=1,
@@ -109,53 +109,62 @@ class Scene(World):
     dead: tuple[Member, ...]
     away: tuple[Member, ...]
     lose: Callable[[], bool] = lambda: False
-    """Whether the next message is lost."""
+    """A function that returns whether the next message is lost."""
 
     def __attrs_post_init__(self) -> None:
-        living = [one.member for one in self.survivors.values()]
-        everybody = sorted([*living, *self.dead, *self.away], key=lambda m: m.name)
-        size = len(everybody)
-        self.stored = make.record(*everybody, size=size, highest_revision=50)
+        surviving = [survivor.member for survivor in self.survivors.values()]
+        members = sorted([*surviving, *self.dead, *self.away], key=lambda m: m.name)
+        size = len(members)
+        self.stored = make.record(*members, size=size, highest_revision=50)
         self.start()
 
     def check(self) -> None:
-        """Invariants 7 and 8, on what really runs."""
-        seeds = [one for one in self.survivors.values() if one.standing is ExecutorState.SEEDED]
+        """Assert that at most one cluster can serve (invariants 7 and 8)."""
+        seeds = [
+            survivor
+            for survivor in self.survivors.values()
+            if survivor.standing is ExecutorState.SEEDED
+        ]
         assert len(seeds) <= 1, "two seeds serve at once"
         reseed = self.model.record.reseed
         if not seeds or reseed is None or not reseed.proven:
             return
-        config = {m.name for m in voters(self.model.record)}
-        free = {n for n, one in self.survivors.items() if one.standing is ExecutorState.UNHELD}
-        free |= {m.name for m in self.away}
-        assert not has_quorum(len(config & free), len(config)), "a second cluster could serve"
+        voter_names = {m.name for m in voters(self.model.record)}
+        not_held = {
+            n for n, survivor in self.survivors.items() if survivor.standing is ExecutorState.UNHELD
+        }
+        not_held |= {m.name for m in self.away}
+        assert not has_quorum(len(voter_names & not_held), len(voter_names)), (
+            "a second cluster could serve"
+        )
 
     def answers(self, command: Command) -> list[Event]:
         match command:
             case c.SendMessage():
                 return self._send(command)
             case c.Reconcile(tasks=tasks):
-                asked = {task_id for task_id, _ in tasks}
+                task_ids = {task_id for task_id, _ in tasks}
                 return [
                     e.TaskUpdated(status=status)
                     for status in self._statuses()
-                    if not asked or status.task_id in asked
+                    if not task_ids or status.task_id in task_ids
                 ]
             case c.Kill(task_id=task_id, agent_id=agent_id):
-                one = next((s for s in self.survivors.values() if s.task_id == task_id), None)
-                if one is None:
+                survivor = next((s for s in self.survivors.values() if s.task_id == task_id), None)
+                if survivor is None:
                     return []
-                del self.survivors[one.member.name]
-                self.dead = (*self.dead, one.member)
+                del self.survivors[survivor.member.name]
+                self.dead = (*self.dead, survivor.member)
                 return [
                     e.TaskUpdated(status=make.status(task_id, TaskState.KILLED, agent_id, uuid="u"))
                 ]
             case c.ProbeMember() | c.ProbeProgress() | c.ListMembers():
-                return [self._of_etcd(command)]
+                return [self._etcd_response(command)]
             case _:
                 return []
 
     def _send(self, command: c.SendMessage) -> list[Event]:
+        """Deliver a command to its executor and return the reply.  Either may be lost."""
         order = orders.decode(command.data)
         assert isinstance(order, orders.Order)
         owner = next((s for s in self.survivors.values() if s.task_id == order.task_id), None)
@@ -180,27 +189,30 @@ class Scene(World):
             for m, state, healthy in [*states, *living]
         ]
 
-    def _of_etcd(self, asked: c.ProbeMember | c.ProbeProgress | c.ListMembers) -> Event:
-        one = next(
-            (s for s in self.survivors.values() if s.member.client_url == asked.client_url), None
+    def _etcd_response(self, command: c.ProbeMember | c.ProbeProgress | c.ListMembers) -> Event:
+        survivor = next(
+            (s for s in self.survivors.values() if s.member.client_url == command.client_url), None
         )
-        running = one is not None and one.standing in (ExecutorState.UNHELD, ExecutorState.SEEDED)
-        if one is None or not running:
-            return e.CommandFailed(command=asked, reason="connection refused")
-        seeded = one.standing is ExecutorState.SEEDED
-        if not seeded and not one.answers:
-            return e.CommandFailed(command=asked, reason="timed out")
-        name, cluster = one.member.name, f"seed-{one.seeded_in}"
-        if isinstance(asked, c.ProbeMember):
-            health = make.health(name, leader="", commit_index=one.index)
-            health = evolve(health, applied_index=one.index, revision=one.index)
+        running = survivor is not None and survivor.standing in (
+            ExecutorState.UNHELD,
+            ExecutorState.SEEDED,
+        )
+        if survivor is None or not running:
+            return e.CommandFailed(command=command, reason="connection refused")
+        seeded = survivor.standing is ExecutorState.SEEDED
+        if not seeded and not survivor.answers:
+            return e.CommandFailed(command=command, reason="timed out")
+        name, cluster = survivor.member.name, f"seed-{survivor.seeded_in}"
+        if isinstance(command, c.ProbeMember):
+            health = make.health(name, leader="", commit_index=survivor.index)
+            health = evolve(health, applied_index=survivor.index, revision=survivor.index)
             if seeded:
-                own = identity(name)
-                health = evolve(health, cluster_id=cluster, member_id=own, leader=own)
+                seed_id = identity(name)
+                health = evolve(health, cluster_id=cluster, member_id=seed_id, leader=seed_id)
             return e.MemberProbed(member=name, health=health)
         if not seeded:
-            return e.CommandFailed(command=asked, reason="no quorum")
-        if isinstance(asked, c.ProbeProgress):
+            return e.CommandFailed(command=command, reason="no quorum")
+        if isinstance(command, c.ProbeProgress):
             return e.ProgressMade(member=name)
-        listed = alone(name, cluster, one.member.peer_url, one.member.client_url)
+        listed = alone(name, cluster, survivor.member.peer_url, survivor.member.client_url)
         return e.MembersListed(members=listed)

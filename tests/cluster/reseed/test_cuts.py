@@ -1,6 +1,6 @@
-"""An attempt to reseed, cut after every write of the record and taken over: the same end.
+"""A reseed has the same result if the scheduler crashes at any save and another takes over.
 
-And whatever is lost on the way, no second cluster can serve when it is said that none can.
+No loss of messages lets a second cluster serve once the reseed is marked as proven.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ FAST = {
     "reseed_again_most": 20.0,
 }
 IN_VAIN = 500
-"""Steps after which it is clear enough that nothing will come of it."""
+"""The number of steps after which a test concludes that no reseed will happen."""
 
 
 def scene(
     survivors: dict[int, int], dead: tuple[int, ...], away: tuple[int, ...] = (), **changes: object
 ) -> Scene:
-    """`survivors`: number of the member, and how far its log is committed."""
+    """Return a cluster without quorum.  `survivors` maps member numbers to commit indexes."""
     members = {n: make.member(n, f"agent-{n}") for n in (*survivors, *dead, *away)}
     return Scene(
         survivors={
@@ -51,7 +51,7 @@ def reseeded(model: Model) -> bool:
 
 
 def outcome(record: Record) -> tuple[object, ...]:
-    """What has to be the same whoever was cut off when; an attempt counts further generations."""
+    """Return the results that no crash may change.  Retries do change the generation."""
     last = record.reseeds[-1]
     return (
         [(m.name, m.id, m.role, m.step) for m in record.members],
@@ -63,8 +63,8 @@ def outcome(record: Record) -> tuple[object, ...]:
     )
 
 
-def test_it_ends_with_the_best_survivor() -> None:
-    """The one whose log is committed furthest, whether or not it could give a snapshot itself."""
+def test_the_survivor_with_the_highest_commit_index_becomes_the_seed() -> None:
+    """This holds whether or not its etcd can provide a snapshot."""
     for answers in (True, False):
         here = scene({4: 10, 5: 12}, dead=(1, 2, 3))
         here.survivors["etcd-5"].answers = answers
@@ -75,8 +75,8 @@ def test_it_ends_with_the_best_survivor() -> None:
         assert [m.name for m in here.model.record.members] == ["etcd-5"]
 
 
-def test_cut_after_every_write_and_taken_over_it_ends_the_same() -> None:
-    """Each write of the record, arrived or not, may be the last word of a scheduler."""
+def test_a_crash_at_any_save_does_not_change_the_result_of_a_reseed() -> None:
+    """The scheduler's last save may or may not have been stored."""
     ways: tuple[Callable[[], Scene], ...] = (
         lambda: scene({4: 10, 5: 12}, dead=(1, 2, 3)),
         lambda: scene({1: 10}, dead=(), away=(2, 3)),
@@ -108,8 +108,8 @@ def _with_a_bad_disk(here: Scene) -> Scene:
     return here
 
 
-def test_a_bad_disk_is_left_as_it_was_and_the_next_one_tried() -> None:
-    """In a generation of its own; the one that failed ends with the others of the past."""
+def test_the_next_survivor_is_tried_if_the_seed_has_a_bad_disk() -> None:
+    """The second attempt uses a new generation."""
     here = _with_a_bad_disk(scene({4: 12, 5: 12}, dead=(1, 2, 3)))
     assert here.settle(reseeded)
     assert here.model.record.reseeds[-1].member == "etcd-5"
@@ -117,7 +117,7 @@ def test_a_bad_disk_is_left_as_it_was_and_the_next_one_tried() -> None:
 
 
 def test_an_older_copy_is_not_used_in_place_of_one_that_fails() -> None:
-    """The newer one is tried again, and the operator is told how to accept the loss."""
+    """The newer copy is retried, and the message explains how to accept the loss."""
     here = _with_a_bad_disk(scene({4: 12, 5: 10}, dead=(1, 2, 3)))
     assert here.settle(lambda model: model.record.reseed_failures == 2)
     assert not reseeded(here.model)
@@ -126,8 +126,8 @@ def test_an_older_copy_is_not_used_in_place_of_one_that_fails() -> None:
 
 
 @given(st.data())
-def test_whatever_is_lost_it_ends_and_nobody_else_could_serve(data: st.DataObject) -> None:
-    """Sizes, who survives, who is away, who is deaf, lost messages, and schedulers that die."""
+def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.DataObject) -> None:
+    """Vary the size, the members' fates, lost messages and scheduler crashes."""
     size = data.draw(st.sampled_from([1, 3, 5, 7]), "size")
     numbers = list(range(1, size + 1))
     fate = data.draw(
@@ -153,17 +153,17 @@ def test_whatever_is_lost_it_ends_and_nobody_else_could_serve(data: st.DataObjec
     if data.draw(st.booleans()):
         here.crash = Crash(saves=data.draw(st.integers(1, 12)), stored=data.draw(st.booleans()))
     if any(lost) and len(useful) < len(best_first):
-        here.settle(reseeded, IN_VAIN)  # the useful ones may be those that were ended
+        here.settle(reseeded, IN_VAIN)  # the usable survivors may have been killed
     elif alive and useful:
         assert here.settle(reseeded), f"{here.model.phase}: {here.model.record.reseed}"
-        # Whom no order reaches for long is ended like a deaf one, and no candidate.
+        # A survivor that receives no command for a long time is killed, and is no candidate.
         assert here.model.record.reseeds[-1].revision == useful[0].index
     else:
         assert not here.settle(reseeded, IN_VAIN)
 
 
-def test_policy_proven_never_begins_while_a_quorum_may_be_away() -> None:
-    """However long it is watched; and auto_reseed=false not even when it is proven."""
+def test_no_reseed_starts_if_the_policy_or_auto_reseed_forbids_it() -> None:
+    """`proven` waits while a quorum may be alive.  auto_reseed=false waits even with proof."""
     for here in (
         scene({1: 10}, dead=(), away=(2, 3), reseed_policy=ReseedPolicy.PROVEN),
         scene({1: 10}, dead=(2, 3), auto_reseed=False),

@@ -9,7 +9,7 @@ LARGE = 8 * 1024**3
 
 
 def test_a_large_database_has_more_time_to_be_saved() -> None:
-    """Or its etcd would be stopped in the middle of that, and a copy be made of all its data."""
+    """Otherwise etcd would be stopped during the snapshot, and all its data would be copied."""
     stage = Stage()
     stage.play(f"given healthy\netcd etcd-1 leader=none progress=lost db={LARGE}\ntick 2")
     stage.play("failed etcd-2 etcd-3\ntick 80")

@@ -1,4 +1,4 @@
-"""No seed may start while a second cluster could serve: exhaustively, against a dumb statement."""
+"""No seed may start while a second cluster could serve.  Checked against a brute-force oracle."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DEAD, HELD, NEITHER = "dead", "held", "neither"
 
 
 def could_serve(voting: frozenset[str], rest: frozenset[str]) -> bool:
-    """Whether some of `rest`, all of whom may live, are more than half of `voting`."""
+    """Return whether the members in `rest` could form a majority of `voting`."""
     return any(2 * taken > len(voting) for taken in range(len(voting & rest) + 1))
 
 
@@ -25,7 +25,7 @@ def members(size: int) -> tuple[Member, ...]:
 
 
 def changes(size: int) -> Iterator[tuple[str, Record, list[set[str]]]]:
-    """A record with each kind of change in flight, and the configurations that it may mean."""
+    """Yield a label, a record and its possible voter sets for each kind of pending change."""
     voters = members(size)
     names = {m.name for m in voters}
     plain = make.record(*voters, size=size)
@@ -53,8 +53,8 @@ def changes(size: int) -> Iterator[tuple[str, Record, list[set[str]]]]:
 
 
 @pytest.mark.parametrize("size", [1, 3, 5, 7])
-def test_proven_is_that_nobody_else_could_serve(size: int) -> None:
-    """For every size and change in flight, and everything that members can be."""
+def test_quorum_impossible_agrees_with_brute_force(size: int) -> None:
+    """Try every size, every pending change, and every combination of member states."""
     for what, record, meant in changes(size):
         possible = configurations(record)
         assert {frozenset(one) for one in meant} == set(possible), what
@@ -70,15 +70,13 @@ def test_proven_is_that_nobody_else_could_serve(size: int) -> None:
             assert set(left) == by_state[NEITHER]
 
 
-def test_learners_and_members_that_are_not_listed_yet_do_not_count() -> None:
-    """A member being added has no vote before it is promoted."""
+def test_a_learner_being_added_does_not_count_as_a_voter() -> None:
     adding = make.member(4, "d", step=Step.ADDING, role=Role.LEARNER)
     record = make.record(*members(3), adding, size=4)
     assert configurations(record) == (frozenset({"etcd-1", "etcd-2", "etcd-3"}),)
 
 
-def test_accounting_for_more_members_never_makes_it_less_safe() -> None:
-    """Monotone: who dies or is held later breaks no proof."""
+def test_holding_another_member_never_invalidates_the_proof() -> None:
     for _, record, _ in changes(3):
         possible = configurations(record)
         names = sorted(frozenset().union(*possible))

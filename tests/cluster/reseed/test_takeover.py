@@ -1,8 +1,7 @@
-"""A scheduler whose write was overtaken by a reseed goes by what is on record, and not by what it
-saw of the old cluster.
+"""A scheduler that missed a reseed trusts the stored record, not its view of the old cluster.
 
-Found by the simulation, seed 444: a claim was lost, another scheduler took over and reseeded, and
-the first one came back to write the old member in the new cluster's place.
+Its claim of an epoch fails, and another scheduler takes over and reseeds.  When the first one
+returns, it must not overwrite the new cluster's member with the old one.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from etcdmesos.statemachine.step import RecordLoaded
 from tests.cluster import make
 
 
-def test_what_was_seen_of_the_old_cluster_is_not_written_into_the_new_one() -> None:
+def test_a_stale_member_is_not_written_into_the_reseeded_record() -> None:
     member = make.member(1, "a", id="0a", etcd_version="3.5.30")
     old = make.record(member, size=1, epoch=2, sequence=1, served=True)
     seed = evolve(member, generation=2, id="0b")

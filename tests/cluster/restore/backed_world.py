@@ -1,7 +1,7 @@
-"""A world in which nothing is left but backups: agents that launch what waits, and the scheduler.
+"""A simulated cluster of which only backups are left, for testing restores.
 
-Executors do what `protocol/orders.py` promises of them; etcd answers as a restored one would.
-Messages and answers may be lost.
+Executors follow `protocol/orders.py`, and etcd responds like a restored member.  Messages and
+responses may be lost.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ class Node:
     snapshot: SavedSnapshot | None = None
     failed: str = ""
     bad_disk: bool = False
-    """Nothing can be restored on it."""
+    """Whether restoring a snapshot fails on this agent."""
 
     @property
     def cluster(self) -> str:
         return f"seed-{self.spec.generation}"
 
     def obey(self, order: orders.Order, urls: set[str]) -> Report:
-        """Carry `order` out, as an executor would; `urls` are those at which something is lent."""
+        """Execute `order` as an executor would.  `urls` are the valid download URLs."""
         assert isinstance(order, orders.FetchBackup | orders.Seed)
         if order.epoch >= self.epoch and order.generation == self.spec.generation:
             self.epoch = order.epoch
@@ -74,6 +74,7 @@ class Node:
 
 
 def saved(order: orders.FetchBackup) -> SavedSnapshot:
+    """Return the snapshot that an executor reports after it has fetched the backup."""
     return SavedSnapshot(
         sha256=order.sha256, size=order.size, revision=order.revision, applied_index=0, path="p"
     )
@@ -84,10 +85,10 @@ class Scene(World):
     """One cluster that was lost, or is new, and its schedulers."""
 
     backups: dict[float, bool]
-    """By age in seconds: whether it is sound."""
+    """Whether each backup is intact, by its age in seconds."""
     lost: bool = True
     fails: Callable[[], bool] = lambda: False
-    """Whether the next thing that may fail does."""
+    """A function that returns whether the next fallible operation fails."""
     nodes: dict[str, Node] = field(factory=dict)
     generations: list[int] = field(factory=list)
     urls: set[str] = field(factory=set)
@@ -102,12 +103,12 @@ class Scene(World):
         self.start()
 
     def start(self) -> None:
-        """What was lent by the process before is gone with it."""
+        """Start a new scheduler process, which invalidates the previous one's download URLs."""
         super().start()
         self.urls = set()
 
     def happens(self) -> Event | None:
-        """An offer, when one is waited for."""
+        """Return an offer if the restore is waiting for one."""
         restore = self.model.record.restore
         waits = restore is not None and restore.stage is RestoreStage.LAUNCHING
         if not waits or self.model.phase != "restoring" or self.model.offers:
@@ -117,7 +118,7 @@ class Scene(World):
         return e.OffersReceived(offers=(make.offer(f"{agent}-{self.offers}"),))
 
     def check(self) -> None:
-        """Invariant 9, on what really runs: nothing but a backup is ever started."""
+        """Assert that every member starts from a backup (invariant 9), and at most one serves."""
         assert all(node.spec.restores for node in self.nodes.values())
         seeds = [node for node in self.nodes.values() if node.standing is ExecutorState.SEEDED]
         assert len(seeds) <= 1, "two restored clusters serve at once"
@@ -129,23 +130,23 @@ class Scene(World):
             case c.Launch():
                 return self._launch(command)
             case c.Kill(task_id=task_id) if task_id in self.nodes:
-                return [self._end(task_id)]
+                return [self._kill(task_id)]
             case c.SendMessage():
                 return self._send(command)
             case c.CheckBackup() | c.PublishSnapshot():
-                return [self._of_the_backup(command)]
+                return [self._backup_response(command)]
             case c.ReadCatalogue() if not self.lost:
                 return [e.CatalogueRead(catalogue=backed_up.catalogue())]
             case c.UnpublishSnapshot():
                 self.urls = set()
             case c.ProbeMember() | c.ProbeProgress() | c.ListMembers():
-                return [self._of_etcd(command)]
+                return [self._etcd_response(command)]
         return []
 
     # Mesos
 
     def _launch(self, command: c.Launch) -> list[Event]:
-        """It is launched, or not, or nobody knows which."""
+        """Simulate a launch, which may fail, and whose response may be lost."""
         [task] = command.tasks
         spec = MemberSpec.from_json(task.data)
         assert spec.generation not in self.generations, "a generation was used twice"
@@ -161,11 +162,11 @@ class Scene(World):
         return [*([] if answered else unknown), self._status(task.id, task.agent_id)]
 
     def _status(self, task_id: str, agent: str) -> Event:
-        there = task_id in self.nodes
-        state = TaskState.STARTING if there else TaskState.GONE
-        return e.TaskUpdated(status=make.status(task_id, state, agent, uuid="u" if there else ""))
+        exists = task_id in self.nodes
+        state = TaskState.STARTING if exists else TaskState.GONE
+        return e.TaskUpdated(status=make.status(task_id, state, agent, uuid="u" if exists else ""))
 
-    def _end(self, task_id: str) -> Event:
+    def _kill(self, task_id: str) -> Event:
         node = self.nodes.pop(task_id)
         status = make.status(task_id, TaskState.KILLED, node.task.agent_id, uuid="u")
         return e.TaskUpdated(status=status)
@@ -184,9 +185,9 @@ class Scene(World):
             e.ExecutorSaid(agent_id=command.agent_id, executor_id=command.executor_id, data=data)
         ]
 
-    # The target
+    # The backup target
 
-    def _of_the_backup(self, command: c.CheckBackup | c.PublishSnapshot) -> Event:
+    def _backup_response(self, command: c.CheckBackup | c.PublishSnapshot) -> Event:
         if self.fails():
             return e.CommandFailed(command=command, reason="the target does not answer")
         if isinstance(command, c.PublishSnapshot):
@@ -194,31 +195,37 @@ class Scene(World):
             self.urls = {url}
             return e.SnapshotPublished(point=command.point, url=url)
         assert command.origin == (origin_of("fw-1") if self.lost else "")
-        names = {backed_up.name_at(age): (age, sound) for age, sound in self.backups.items()}
-        left = sorted((name for name in names if name not in command.refused), reverse=True)
-        if not left:
+        names = {backed_up.name_at(age): (age, intact) for age, intact in self.backups.items()}
+        candidates = sorted((name for name in names if name not in command.refused), reverse=True)
+        if not candidates:
             return e.BackupDamaged(source=command.source, name="", reason="there is no backup")
-        age, sound = names[left[0]]
-        if not sound:
-            return e.BackupDamaged(source=command.source, name=left[0], reason="is damaged")
+        age, intact = names[candidates[0]]
+        if not intact:
+            return e.BackupDamaged(source=command.source, name=candidates[0], reason="is damaged")
         taken_at = backed_up.READ_AT - age
         point = RestorePoint(
-            name=left[0], revision=int(100 - age), taken_at=taken_at, size=3, sha256=left[0]
+            name=candidates[0],
+            revision=int(100 - age),
+            taken_at=taken_at,
+            size=3,
+            sha256=candidates[0],
         )
         return e.BackupChecked(source=command.source, point=point)
 
     # etcd
 
-    def _of_etcd(self, asked: c.ProbeMember | c.ProbeProgress | c.ListMembers) -> Event:
-        node = next((n for n in self.nodes.values() if n.spec.client_url == asked.client_url), None)
+    def _etcd_response(self, command: c.ProbeMember | c.ProbeProgress | c.ListMembers) -> Event:
+        node = next(
+            (n for n in self.nodes.values() if n.spec.client_url == command.client_url), None
+        )
         if node is None or node.standing is not ExecutorState.SEEDED or self.fails():
-            return e.CommandFailed(command=asked, reason="connection refused")
-        name, own = node.spec.name, identity(node.spec.name)
-        if isinstance(asked, c.ProbeMember):
+            return e.CommandFailed(command=command, reason="connection refused")
+        name, seed_id = node.spec.name, identity(node.spec.name)
+        if isinstance(command, c.ProbeMember):
             health = make.health(name, leader="", revision=1_000_000_060)
-            health = evolve(health, cluster_id=node.cluster, member_id=own, leader=own)
+            health = evolve(health, cluster_id=node.cluster, member_id=seed_id, leader=seed_id)
             return e.MemberProbed(member=name, health=health)
-        if isinstance(asked, c.ProbeProgress):
+        if isinstance(command, c.ProbeProgress):
             return e.ProgressMade(member=name)
         listed = alone(name, node.cluster, node.spec.peer_url, node.spec.client_url)
         return e.MembersListed(members=listed)

@@ -1,4 +1,4 @@
-"""What the scheduler answers and reports when the operator names a moment."""
+"""The scheduler's responses and reports for point-in-time restores."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LOSS = "failed etcd-1 etcd-2 etcd-3\ntick 5"
 
 
 def logged() -> Stage:
-    """A healthy cluster with a backup of revision 50, and a minute of log up to revision 130."""
+    """Return a healthy cluster with a backup at revision 50 and a minute of log up to 130."""
     stage = Stage()
     stage.play("given healthy backups=yes change_log=10\ncatalogue 60@50\nfollowed 130")
     name = backed_up.name_at(60)
@@ -63,7 +63,7 @@ def status(stage: Stage) -> dict[str, Any]:
 @pytest.mark.parametrize(
     "at", [Moment(time=TAKEN - 1), Moment(time=UNTIL + 1), Moment(revision=131)], ids=str
 )
-def test_a_moment_outside_is_refused_at_once(at: Moment) -> None:
+def test_a_moment_outside_the_restore_window_is_refused_at_once(at: Moment) -> None:
     stage = lost()
     assert stage.model is not None
     record, said = stage.model.record, answer(stage, at=at)
@@ -74,7 +74,7 @@ def test_a_moment_outside_is_refused_at_once(at: Moment) -> None:
 
 
 @pytest.mark.parametrize("at", [Moment(time=TAKEN), Moment(revision=7), END], ids=str)
-def test_a_damaged_segment_comes_with_a_command(at: Moment) -> None:
+def test_a_damaged_segment_is_reported_with_a_command_to_restore_before_it(at: Moment) -> None:
     """Revision 7 may be in the backup's own history."""
     stage = lost()
     assert answer(stage, at=at).accepted
@@ -85,7 +85,7 @@ def test_a_damaged_segment_comes_with_a_command(at: Moment) -> None:
     assert status(stage)["restore"]["failure"].endswith("run: etcd-mesos-ctl restore -at=99")
 
 
-def test_the_dry_run_counts_what_the_log_has() -> None:
+def test_the_dry_run_says_how_far_the_log_extends_the_backup() -> None:
     stage = lost()
     assert stage.model is not None
     assert "extends it to revision 130" in dry_run_of_restore(stage.model)["lines"][1]
@@ -94,7 +94,7 @@ def test_the_dry_run_counts_what_the_log_has() -> None:
 
 
 @pytest.mark.parametrize("at", [None, END], ids=str)
-def test_a_living_cluster_uses_the_log_only_for_a_moment(at: Moment | None) -> None:
+def test_a_rollback_uses_the_log_only_if_a_moment_is_named(at: Moment | None) -> None:
     stage = logged()
     said = answer(stage, over_living=True, at=at)
     stage.play("tick 1")
@@ -148,7 +148,7 @@ def test_a_rollback_saves_its_details_and_reports_them() -> None:
     assert status(stage)["restores"][-1]["why"] == why
 
 
-def test_an_unclear_time_restores_no_new_cluster() -> None:
+def test_an_ambiguous_time_fails_the_restore_of_a_new_cluster() -> None:
     stage = Stage()
     stage.play("start backups=yes restore-from=latest")
     assert stage.model is not None

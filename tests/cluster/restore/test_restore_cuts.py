@@ -1,7 +1,7 @@
-"""A restore, cut after every write of the record and taken over: the same end.
+"""A restore has the same result if the scheduler crashes at any save and another takes over.
 
-And whatever fails on the way, nothing is started but a sound backup that may be restored, or all is
-as it was before.
+Under any failures, it either restores an intact, permitted backup or leaves the members as they
+were.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ def over(model: Model) -> bool:
 
 
 def outcome(record: Record) -> tuple[object, ...]:
-    """What has to be the same whoever was cut off when; an attempt counts further generations."""
+    """Return the results that no crash may change.  Retries do change the generation."""
     last = record.restores[-1]
     return (last.source, last.revision, last.past, len(record.members), record.restore)
 
 
-def test_cut_after_every_write_and_taken_over_it_ends_the_same() -> None:
-    """Each write of the record, arrived or not, may be the last word of a scheduler."""
+def test_a_crash_at_any_save_does_not_change_the_result_of_a_restore() -> None:
+    """The scheduler's last save may or may not have been stored."""
     ways = (
         partial(scene, {10.0: True, 20.0: True}, AUTO),
         partial(scene, {10.0: False, 20.0: True}, RestoreSettings(automatic=True, older=True)),
@@ -79,8 +79,8 @@ def test_cut_after_every_write_and_taken_over_it_ends_the_same() -> None:
                 ]
 
 
-def test_a_damaged_newest_is_all_there_is_unless_older_ones_are_allowed() -> None:
-    """Refused once, by its name, and told; no scheduler after that tries it again by itself."""
+def test_a_damaged_newest_backup_fails_the_restore_by_default() -> None:
+    """The record names the refused backup, and the next scheduler does not retry it."""
     here = scene({10.0: False, 20.0: True}, AUTO)
     assert here.settle(over)
     record = here.model.record
@@ -94,8 +94,10 @@ def test_a_damaged_newest_is_all_there_is_unless_older_ones_are_allowed() -> Non
 
 
 @given(st.data())
-def test_whatever_fails_it_is_restored_from_a_sound_backup_or_given_up(data: st.DataObject) -> None:
-    """Lost messages, refusals, unknown launches, bad disks, damage, schedulers that die."""
+def test_a_restore_under_random_faults_uses_an_intact_backup_or_gives_up(
+    data: st.DataObject,
+) -> None:
+    """Inject lost messages, failed launches, bad disks, damaged backups and crashes."""
     older, lost = data.draw(st.booleans(), "older"), data.draw(st.booleans(), "lost")
     ages = data.draw(st.lists(st.integers(1, 50), unique=True, max_size=3), "ages")
     backups = {float(age): data.draw(st.integers(0, 2)) > 0 for age in ages}
@@ -122,8 +124,8 @@ def test_whatever_fails_it_is_restored_from_a_sound_backup_or_given_up(data: st.
     assert here.model.phase == ("lost" if lost else "bootstrapping")
 
 
-def test_what_always_fails_is_not_tried_for_ever() -> None:
-    """So many times, with growing waits; the next scheduler does not begin to count anew."""
+def test_a_restore_that_keeps_failing_stops_at_the_attempt_limit() -> None:
+    """The waits grow, and a new scheduler does not reset the count."""
     here = scene({10.0: True}, AUTO)
     here.fails = lambda: True
     assert here.settle(lambda model: (r := model.record.restore) is not None and r.attempts == 3)
@@ -137,8 +139,8 @@ def test_what_always_fails_is_not_tried_for_ever() -> None:
     assert here.now <= sum(waits) + 1.0
 
 
-def test_a_scheduler_without_the_tool_leaves_it_to_one_that_has_it() -> None:
-    """Nothing is given up for that, and why says what is lacking."""
+def test_a_restore_waits_for_a_scheduler_that_has_etcdutl() -> None:
+    """The restore does not fail, and the status names the missing tool."""
     here = scene({10.0: True}, RestoreSettings(source=Source()), lost=False)
     able = here.settings
     here.settings = evolve(able, artifacts=evolve(able.artifacts, restorer=None))
