@@ -15,7 +15,7 @@ ID, OTHER_ID = f"{1:016x}", f"{2:016x}"
 
 
 def listed(number: int, **changes: Any) -> ListedMember:
-    """A started voter."""
+    """Return a member list's entry for a voter that has started."""
     fields: dict[str, Any] = {
         "id": f"{number:016x}",
         "name": f"etcd-{number}",
@@ -31,12 +31,12 @@ def listing(*members: ListedMember, cluster_id: str = ID) -> MemberList:
 
 
 def cluster(*numbers: int, cluster_id: str = ID) -> Cluster:
-    """One with the voters of these numbers."""
+    """Return a cluster with one voter for each of `numbers`."""
     return Cluster.of(listing(*map(listed, numbers), cluster_id=cluster_id))
 
 
 def framework(*tasks: ListedTask, **changes: Any) -> ListedFramework:
-    """The one of cluster `c`, as `tests.cluster.make` has it."""
+    """Return the framework of cluster `c`, consistent with `tests.cluster.make`."""
     fields: dict[str, Any] = {
         "id": "fw-1",
         "name": "etcd-c",
@@ -49,15 +49,17 @@ def framework(*tasks: ListedTask, **changes: Any) -> ListedFramework:
 
 
 def task(number: int, state: TaskState = TaskState.RUNNING, **labels: str) -> ListedTask:
-    """The task of a member of cluster `c`; `labels` are put in place of its own."""
+    """Return the task of a member of cluster `c`.  `labels` override its default labels."""
     member = make.member(number, "a")
-    told = dict(labels_of(member, make.record(member)))
-    told.update({f"etcd-mesos/{key}": text for key, text in labels.items()})
-    return ListedTask(id=f"etcd-{number}-1", agent_id="a", executor_id="", state=state, labels=told)
+    all_labels = dict(labels_of(member, make.record(member)))
+    all_labels.update({f"etcd-mesos/{key}": text for key, text in labels.items()})
+    return ListedTask(
+        id=f"etcd-{number}-1", agent_id="a", executor_id="", state=state, labels=all_labels
+    )
 
 
 def stats(**changes: Any) -> dict[str, Any]:
-    """The body of the acting scheduler's /stats."""
+    """Return the body of the active scheduler's /stats."""
     body = {
         "cluster_name": "c",
         "role": "leader",

@@ -1,4 +1,4 @@
-"""Which answers count, and what clients are told of them."""
+"""Tests of choosing the cluster from the responses of the master, the scheduler and members."""
 
 from __future__ import annotations
 
@@ -61,22 +61,24 @@ def test_endpoints_are_the_started_voters() -> None:
         ("http://one:2379", {f"{1:016x}": "http://10.0.0.1:2379"}, "http://one:2379"),
     ],
 )
-def test_no_endpoint_is_for_the_voters_machine_alone(
+def test_a_loopback_client_url_is_never_used_as_an_endpoint(
     own: str, told: dict[str, str], reached: str
 ) -> None:
-    """etcd advertises http://localhost:2379 by default, where a proxy would find itself; and so
-    would a front that asks etcd for its members."""
+    """etcd advertises http://localhost:2379 by default.
+
+    At that address a proxy, or a front that syncs the member list, would connect to itself.
+    """
     found = Cluster.of(listing(listed(1, client_urls=tuple(own.split())), listed(2)))
     seen = found.reached_at(told)
     assert seen.client_urls == (reached, "http://10.0.0.2:31001")
     assert seen.as_listed == (own == reached)
 
 
-# What the master tells
+# Hints from the master
 
 
 def test_hints_are_running_tasks_and_the_scheduler() -> None:
-    """Of this cluster and framework: what runs no more or is somebody else's is none."""
+    """Tasks that are not running, or belong to another cluster or framework, are ignored."""
     tasks = (
         task(1),
         task(2, TaskState.STAGING),
@@ -90,21 +92,21 @@ def test_hints_are_running_tasks_and_the_scheduler() -> None:
     assert url == "http://" + task(1).labels["etcd-mesos/host"] + ":31001"
 
 
-def test_members_on_their_way_to_tls_are_asked_in_the_clear() -> None:
-    """By whoever may have no certificate yet, also while no scheduler tells."""
+def test_members_that_are_migrating_to_tls_are_reached_over_http() -> None:
+    """The client may have no certificate yet, and no scheduler may be available."""
     [url] = hints_from_frameworks([framework(task(1, certified="true"))], "c").client_urls
     assert url.startswith("http://")
 
 
-def test_a_link_that_is_no_address_is_no_scheduler() -> None:
+def test_a_web_ui_link_that_is_not_an_address_gives_no_admin_url() -> None:
     """-framework-weburi may name anything."""
     assert hints_from_frameworks([framework(webui_url="the wiki/etcd")], "c").admin_urls == ()
     assert hints_from_frameworks([framework(webui_url="")], "c").admin_urls == ()
 
 
 def test_an_inactive_framework_counts_only_while_no_active_one_has_members() -> None:
-    """A scheduler that is away does not hide its cluster; one that lost its record does not
-    confuse it with the new one."""
+    """A cluster is found while its scheduler is down, but a lost record's cluster is not confused
+    with its successor."""
     away = framework(task(1, host="old", token="c-fw-0-1"), id="fw-0", active=False)
     active = framework(task(1, host="new"))
     assert hints_from_frameworks([away, active], "c").client_urls == ("http://new:31001",)
@@ -112,11 +114,10 @@ def test_an_inactive_framework_counts_only_while_no_active_one_has_members() -> 
     assert hints_from_frameworks([away, framework()], "c").client_urls == ("http://old:31001",)
 
 
-# What the scheduler tells
+# Announcements from the scheduler
 
 
-def test_the_acting_scheduler_announces_its_cluster() -> None:
-    """The id, and whom to ask for the rest."""
+def test_the_active_scheduler_announces_its_cluster() -> None:
     assert parse_announcement(stats(), "c") == Announcement(
         cluster_id=ID, client_urls=("http://10.0.0.1:31001",), why="nothing"
     )
@@ -129,27 +130,26 @@ def test_the_acting_scheduler_announces_its_cluster() -> None:
         assert seeding.reseeding
 
 
-def test_the_phase_is_one_of_the_chart() -> None:
-    """Renamed there, it would be forgotten here."""
+def test_the_seeding_phases_are_states_of_the_cluster_chart() -> None:
+    """This catches a state that is renamed only in the chart."""
     assert set(SEEDING_PHASES) <= set(read("cluster").states)
 
 
 @pytest.mark.parametrize("role", ["standby", "suspended"])
 def test_a_standby_announces_nothing(role: str) -> None:
-    """It knows the record at best, and perhaps an old one."""
+    """A standby's copy of the record may be stale."""
     assert parse_announcement(stats(role=role), "c") is None
 
 
 @pytest.mark.parametrize(
     "body", [stats(cluster_name="d"), {}, [], None, stats(members=[7]), stats(members=7)]
 )
-def test_somebody_else_announces_nothing(body: Any) -> None:
-    """Another cluster's scheduler, or no scheduler at all."""
+def test_foreign_or_malformed_stats_are_rejected(body: Any) -> None:
     with pytest.raises(ValueError):
         parse_announcement(body, "c")
 
 
-# Which of the answers counts
+# Choosing among the members' responses
 
 IDS = st.sampled_from([ID, OTHER_ID, f"{3:016x}"])
 LISTS = st.lists(
@@ -163,8 +163,10 @@ LISTS = st.lists(
 
 
 @given(LISTS, IDS | st.just(""), IDS | st.just(""))
-def test_the_cluster_that_counts(lists: list[MemberList], counts: str, found: str) -> None:
-    """It, and no other one, is found; and while nobody knows which it is, two answers are none."""
+def test_only_the_current_cluster_is_ever_chosen(
+    lists: list[MemberList], counts: str, found: str
+) -> None:
+    """If the current cluster is unknown, all responses must come from the same cluster."""
     ids = {one.cluster_id for one in lists}
     answers = MemberResponses(lists=lists, failures=["x: no"])
     refused: NotFound | None = None
@@ -181,8 +183,7 @@ def test_the_cluster_that_counts(lists: list[MemberList], counts: str, found: st
 
 
 def test_a_reseeded_cluster_is_not_followed_before_it_is_announced() -> None:
-    """What answers at the known endpoints is another cluster: the known one counts no more, and the
-    new one not yet."""
+    """Another cluster responds at the known endpoints, so the known cluster is outdated too."""
     answers = MemberResponses(lists=[listing(listed(1), cluster_id=OTHER_ID)])
     with pytest.raises(NotFound, match="has not announced") as caught:
         choose_cluster(answers, current_id=ID, last_found_id=ID)
@@ -192,16 +193,16 @@ def test_a_reseeded_cluster_is_not_followed_before_it_is_announced() -> None:
     )
 
 
-def test_old_members_that_live_are_no_endpoints() -> None:
-    """Once another cluster is announced the old one counts no more, found or not."""
+def test_surviving_members_of_a_former_cluster_are_not_used() -> None:
+    """An announcement outdates the former cluster, even if the new one does not respond."""
     answers = MemberResponses(lists=[listing(listed(1), cluster_id=ID)])
     with pytest.raises(NotFound) as caught:
         choose_cluster(answers, current_id=OTHER_ID, last_found_id=ID)
     assert caught.value.outdated
 
 
-def test_a_lost_quorum_outdates_nothing() -> None:
-    """Members that answer for no quorum are kept: they may again in a moment."""
+def test_a_lost_quorum_does_not_outdate_the_cluster() -> None:
+    """The members may regain their quorum at any moment."""
     with pytest.raises(NotFound, match="cannot read from any member: a: timeout") as caught:
         choose_cluster(MemberResponses(failures=["a: timeout"]), current_id=ID, last_found_id=ID)
     assert not caught.value.outdated

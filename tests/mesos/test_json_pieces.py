@@ -1,4 +1,4 @@
-"""A document taken apart piece by piece is the document, wherever it is cut."""
+"""Tests of the streaming JSON parser, with its input split at any position."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DOCUMENTS = st.recursive(
 
 
 def put_together(blocks: list[bytes], depth: int) -> Any:
-    """The document, built again from its pieces."""
+    """Parse `blocks`, and return the document reassembled from the parser's callbacks."""
     found: dict[Path, Any] = {}
 
     def put(path: Path, value: Any) -> None:
@@ -45,10 +45,9 @@ def put_together(blocks: list[bytes], depth: int) -> Any:
 
 
 @given(DOCUMENTS, st.integers(1, 3), st.integers(1, 9), st.sampled_from([None, 1]), st.booleans())
-def test_it_is_the_same_document(
+def test_any_document_round_trips_at_any_depth_and_block_size(
     document: Any, depth: int, size: int, indent: int | None, ascii_only: bool
 ) -> None:
-    """However deep it is walked into, and into however small blocks the bytes fall."""
     if isinstance(document, dict):
         document = {**document, "deeper": document}
     text = json.dumps(document, indent=indent, ensure_ascii=ascii_only)
@@ -58,8 +57,7 @@ def test_it_is_the_same_document(
 
 
 @given(st.binary(max_size=40), st.integers(1, 5))
-def test_what_is_no_json_is_refused(data: bytes, size: int) -> None:
-    """It takes what json takes, and raises ValueError for everything else."""
+def test_the_parser_accepts_and_rejects_the_same_input_as_loads(data: bytes, size: int) -> None:
     try:
         expected = json_text.loads(data)
     except ValueError:
@@ -69,8 +67,7 @@ def test_what_is_no_json_is_refused(data: bytes, size: int) -> None:
         assert put_together([data], 2) == expected
 
 
-def test_other_peoples_words_need_not_be_text() -> None:
-    """Wherever the blocks begin, and whether the piece is a key, a scalar or a container."""
+def test_invalid_unicode_is_replaced_in_keys_scalars_and_containers() -> None:
     data = b'{"k\xff": "M\xfcnchen", "tasks": [["\\ud800"]]}'
     for size in range(1, len(data)):
         blocks = [data[at : at + size] for at in range(0, len(data), size)]
@@ -82,7 +79,6 @@ def test_other_peoples_words_need_not_be_text() -> None:
     ["", " ", "{", "[1", '{"a"', '{"a":', '{"a":1', "[1,]", '{"a":1,}', "[1 2]", '{"a" 1}', "[]]",
      "[1}", "{1:2}", '{"a":[}', '["', "nul", "[tru]", "[-]"],
 )  # fmt: skip
-def test_mistakes(text: str) -> None:
-    """Each kind of a broken document."""
+def test_a_malformed_document_raises_value_error(text: str) -> None:
     with pytest.raises(ValueError):
         put_together([text.encode()], 2)

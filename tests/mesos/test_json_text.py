@@ -23,14 +23,12 @@ from etcdmesos.mesos import json_text
         (b'{"a": ["\xff"], "\xff": 1}', {"a": ["\ufffd"], "\ufffd": 1}),
     ],
 )
-def test_what_is_no_character_is_replaced(sent: bytes, read: object) -> None:
-    """Text stays as it is."""
+def test_only_invalid_utf8_and_lone_surrogates_are_replaced(sent: bytes, read: object) -> None:
     assert json_text.loads(sent) == read
 
 
 @given(st.binary(max_size=20))
-def test_what_was_read_can_be_written(said: bytes) -> None:
-    """Whatever bytes stand between the quotes."""
+def test_any_decoded_string_can_be_encoded_as_utf8(said: bytes) -> None:
     try:
         read = json_text.loads(b'["' + said + b'"]')
     except ValueError:
@@ -38,7 +36,7 @@ def test_what_was_read_can_be_written(said: bytes) -> None:
     json.dumps(read, ensure_ascii=False).encode()
 
 
-def test_resources_are_as_they_came_or_left_out() -> None:
-    """Only those that could not go back unchanged are missing; U+FFFD itself could."""
+def test_a_resource_with_invalid_utf8_is_dropped() -> None:
+    """It could not be sent back to Mesos unchanged.  A literal U+FFFD can, so it is kept."""
     offers = b'[{"resources": [{"role": "\xff"}]}, {"resources": [{"role": "\xef\xbf\xbd"}]}]'
     assert json_text.loads(offers) == [{"resources": []}, {"resources": [{"role": "\ufffd"}]}]

@@ -14,7 +14,7 @@ FOR_EVER = {"start": {"nanoseconds": 60 * 10**9}}
 
 
 def read(body: bytes) -> tuple[MachineWindow, ...]:
-    """Byte by byte."""
+    """Parse `body` as a schedule, one byte at a time."""
     reading = ScheduleParser()
     for byte in body:
         reading.feed(bytes([byte]))
@@ -22,7 +22,7 @@ def read(body: bytes) -> tuple[MachineWindow, ...]:
 
 
 def test_a_schedule_is_read() -> None:
-    """Every machine with its window, which has no end if none was given."""
+    """A window without a duration never ends."""
     windows = [
         {"machine_ids": [{"hostname": "node1", "ip": "10.0.0.1"}], "unavailability": HOUR},
         {"machine_ids": [{"hostname": "node2"}, {"ip": "10.0.0.3"}], "unavailability": FOR_EVER},
@@ -39,13 +39,13 @@ def test_a_schedule_is_read() -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"windows": [{"machine_ids": [{}]}]}'])
-def test_what_is_no_schedule_is_refused(body: bytes) -> None:
+def test_a_malformed_schedule_is_rejected(body: bytes) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
         read(body)
 
 
-def test_a_machine_is_found_by_what_the_operator_wrote() -> None:
-    """Host names in any case; all that is given has to fit."""
+def test_a_machine_matches_an_agent_if_every_given_field_matches() -> None:
+    """Host names are case-insensitive."""
     window = Unavailability(start=0.0, end=1.0)
     assert MachineWindow(hostname="Node1", window=window).matches_agent("node1", "10.0.0.1")
     assert MachineWindow(ip="10.0.0.1", window=window).matches_agent("node1", "10.0.0.1")

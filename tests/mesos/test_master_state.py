@@ -1,4 +1,4 @@
-"""What is read of the master's `/state`."""
+"""Tests of parsing the master's state, task list and role quotas."""
 
 from __future__ import annotations
 
@@ -44,9 +44,8 @@ def framework(name: str = "etcd-c", **changes: Any) -> dict[str, Any]:
     return {"id": f"id of {name}", "name": name, "active": True, "connected": True, **changes}
 
 
-def test_agents() -> None:
-    """Registered, outstanding and unreachable agents are told apart; inactive ones are not
-    registered, unless an operator has deactivated them."""
+def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
+    """An inactive agent counts as registered only if an operator has deactivated it."""
     drained = {"id": "S5", "active": False, "deactivated": True}
     away = {"id": "S1", "active": False, "deactivated": False}
     state = read(
@@ -75,15 +74,16 @@ def test_agents() -> None:
         ({"reserved_resources": {"db": {}}, "unreserved_resources": {"cpus": 1.0}}, "*", ""),
     ],
 )
-def test_what_the_master_never_offers(agent: dict[str, Any], role: str, why: str) -> None:
-    """Agents without a place for us, however much is free there."""
+def test_agents_that_the_master_never_offers_are_listed_with_the_reason(
+    agent: dict[str, Any], role: str, why: str
+) -> None:
     reading = StateParser("etcd-c", role)
     reading.feed(json.dumps({"slaves": [{"id": "S0", **agent}], "frameworks": []}).encode())
     assert reading.result().withheld == ({"S0": why} if why else {})
 
 
-def test_what_the_quota_of_a_role_leaves() -> None:
-    """As a real master tells it.  Those of roles above it do not count for Mesos."""
+def test_the_remaining_quota_is_the_roles_limit_minus_its_consumption() -> None:
+    """Mesos ignores the quotas of parent roles."""
     quota = {"limit": {"cpus": 4.0, "mem": 900.0}, "consumed": {"cpus": 1.0, "disk": 9.0}}
     roles = [{"name": "db", "quota": quota}, {"name": "db/etcd", "quota": {"limit": {}}}]
     for role, left in {"db": {"cpus": 3.0, "mem": 900.0}, "db/etcd": {}, "new": {}}.items():
@@ -92,8 +92,7 @@ def test_what_the_quota_of_a_role_leaves() -> None:
         assert reading.result() == left
 
 
-def test_only_frameworks_of_the_name() -> None:
-    """Others are of no interest, completed ones are over."""
+def test_frameworks_that_are_completed_or_have_another_name_are_ignored() -> None:
     state = read(
         {
             "slaves": [],
@@ -105,8 +104,7 @@ def test_only_frameworks_of_the_name() -> None:
     assert [f.id for f in state.frameworks] == ["id of etcd-c"]
 
 
-def test_tasks_running_and_unreachable() -> None:
-    """A framework's tasks are those not completed, unreachable ones among them."""
+def test_a_frameworks_tasks_include_unreachable_but_not_completed_ones() -> None:
     ours = framework(
         tasks=[task("t-1")],
         unreachable_tasks=[task("t-2", "TASK_UNREACHABLE")],
@@ -140,14 +138,12 @@ def test_the_first_label_of_a_key_counts() -> None:
         [],
     ],
 )
-def test_anything_else_is_an_error(data: Any) -> None:
-    """A body that is no state is refused, never read as an empty one."""
+def test_a_malformed_state_is_rejected_not_read_as_empty(data: Any) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
         read(data, "etcd-c")
 
 
-def test_of_others_nothing_is_kept() -> None:
-    """Of a state with many tasks of others, reading holds little more than one piece at a time."""
+def test_other_frameworks_tasks_are_not_kept_in_memory() -> None:
     others = [task(f"t-{n}", labels=[{"key": "k", "value": "v" * 200}]) for n in range(100)]
     theirs = json.dumps(framework("marathon", tasks=others)).encode()
     ours = json.dumps(framework(tasks=[task("etcd-1-1")], webui_url="http://h:1")).encode()
@@ -170,8 +166,8 @@ def test_of_others_nothing_is_kept() -> None:
     assert peak < 10 * len(theirs), f"{peak} bytes for a state of {100 * len(theirs)}"
 
 
-def test_tasks_by_framework() -> None:
-    """What /tasks lists, also where a master does not know the filter asked for."""
+def test_tasks_are_grouped_by_framework() -> None:
+    """An old master ignores the framework filter of /tasks."""
     tasks = [task("a", framework_id="F1"), task("b", framework_id="F2")]
     found = read_tasks(json.dumps({"tasks": tasks}).encode())
     assert {name: [t.id for t in each] for name, each in found.items()} == {
@@ -181,7 +177,6 @@ def test_tasks_by_framework() -> None:
 
 
 @pytest.mark.parametrize("body", [b"{}", b'{"tasks":{}}', b'{"tasks":[7]}', b"[]", b"<html>", b""])
-def test_what_is_no_list_of_tasks(body: bytes) -> None:
-    """Never read as an empty one."""
+def test_a_malformed_task_list_is_rejected_not_read_as_empty(body: bytes) -> None:
     with pytest.raises((KeyError, TypeError, ValueError)):
         read_tasks(body)

@@ -47,7 +47,7 @@ def test_an_offer_is_read() -> None:
     assert offer.resources[1].ranges == (PortRange(1, 9),)
 
 
-def test_without_an_address_the_hostname_serves() -> None:
+def test_the_address_falls_back_to_the_hostname() -> None:
     """An offer need not have a URL, attributes or a domain."""
     bare = {k: v for k, v in data().items() if k not in ("url", "attributes", "domain")}
     offer = Offer.from_json(bare)
@@ -55,8 +55,8 @@ def test_without_an_address_the_hostname_serves() -> None:
     assert Offer.from_json(data(url={"address": {"hostname": "x", "port": 1}})).address == "node1"
 
 
-def test_when_the_machine_is_down_for_maintenance() -> None:
-    """From a start to an end, or for good; None for most agents."""
+def test_an_offers_maintenance_window_is_parsed() -> None:
+    """A window without a duration never ends."""
     start = {"nanoseconds": 1797537477047174144}
     window = {"start": start, "duration": {"nanoseconds": 3600000000000}}
     down = Offer.from_json(data(unavailability=window)).unavailability
@@ -69,7 +69,6 @@ def test_when_the_machine_is_down_for_maintenance() -> None:
 
 
 @pytest.mark.parametrize("lacking", ["id", "agent_id", "hostname"])
-def test_an_offer_without_its_names_is_refused(lacking: str) -> None:
-    """What identifies an offer must be there."""
+def test_an_offer_without_id_agent_or_hostname_is_rejected(lacking: str) -> None:
     with pytest.raises(KeyError):
         Offer.from_json({k: v for k, v in data().items() if k != lacking})

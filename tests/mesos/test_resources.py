@@ -65,8 +65,9 @@ def usable(resources: list[Resource]) -> set[int]:
 
 
 @given(scalars, st.integers(0, 9000))
-def test_taking_a_scalar(resources: list[Resource], wanted: int) -> None:
-    """Exactly the amount is taken out of what is plain, or ValueError says it is not there."""
+def test_take_scalar_takes_the_exact_amount_of_usable_resources_or_raises(
+    resources: list[Resource], wanted: int
+) -> None:
     plain = [r for r in resources if r.usable]
     if thousandths(plain, "cpus") < wanted:
         with pytest.raises(ValueError, match="cpus wanted"):
@@ -86,7 +87,6 @@ def test_taking_a_scalar(resources: list[Resource], wanted: int) -> None:
 def test_taking_again_and_again_never_takes_too_much(
     resources: list[Resource], wants: list[int]
 ) -> None:
-    """What is taken in several goes adds up to no more than there was."""
     left: tuple[Resource, ...] = tuple(resources)
     sum_taken = 0
     for wanted in wants:
@@ -103,22 +103,25 @@ def test_taking_again_and_again_never_takes_too_much(
 
 
 @given(port_lists, st.integers(0, 12))
-def test_the_lowest_ports(resources: list[Resource], count: int) -> None:
-    """The lowest of all plain ranges, each once, never port 0, however the ranges lie."""
+def test_lowest_ports_are_distinct_usable_and_never_zero(
+    resources: list[Resource], count: int
+) -> None:
     assert list(lowest_ports(resources, count)) == sorted(usable(resources))[:count]
 
 
 @given(port_lists, st.sets(st.integers(0, 30)))
-def test_leaving_ports_out(resources: list[Resource], ports: set[int]) -> None:
-    """What is left out is offered no more, all else as before, by the same resources."""
+def test_without_ports_removes_only_the_given_ports(
+    resources: list[Resource], ports: set[int]
+) -> None:
     left = without_ports(resources, ports)
     assert usable(list(left)) == usable(resources) - ports
     assert [r.tags for r in left if not r.ranges] == [r.tags for r in resources if not r.ranges]
 
 
 @given(port_lists, st.integers(0, 6))
-def test_taking_ports(resources: list[Resource], count: int) -> None:
-    """Exactly the ports asked for are taken, each from a resource that offers it."""
+def test_take_ports_takes_each_port_from_a_resource_that_offers_it(
+    resources: list[Resource], count: int
+) -> None:
     wanted = lowest_ports(resources, count)
     taken = take_ports(resources, wanted)
     assert sorted(p for r in taken for rng in r.ranges for p in range(rng.begin, rng.end + 1)) == (
@@ -131,8 +134,7 @@ def test_taking_ports(resources: list[Resource], count: int) -> None:
             assert any(rng.begin <= port.begin <= rng.end for r in offering for rng in r.ranges)
 
 
-def test_a_port_nobody_offers() -> None:
-    """Ports that are not offered cannot be taken."""
+def test_a_port_that_is_not_offered_cannot_be_taken() -> None:
     ports = Resource(name="ports", ranges=(PortRange(5, 6),), tags=PLAIN)
     with pytest.raises(ValueError, match="ports 7 are not offered"):
         take_ports([ports], [5, 7])
@@ -145,8 +147,7 @@ def test_ranges_are_sorted() -> None:
     assert port_ranges([one, other]) == (PortRange(1, 2), PortRange(4, 5), PortRange(9, 9))
 
 
-def test_reserved_goes_first() -> None:
-    """A role's own reservation is used before what everybody may use."""
+def test_reserved_resources_are_taken_before_unreserved_ones() -> None:
     taken = take_scalar(
         [
             Resource(name="cpus", amount=1.0, tags=PLAIN),
@@ -177,13 +178,12 @@ def test_reserved_goes_first() -> None:
         },
     ],
 )
-def test_what_is_handed_back_is_what_came(data: dict[str, object]) -> None:
+def test_a_resource_round_trips_through_json_unchanged(data: dict[str, object]) -> None:
     """All fields survive: the master refuses a resource that is not the one it offered."""
     assert Resource.from_json(data).to_json() == data
 
 
-def test_volumes_and_revocable_resources_are_not_plain() -> None:
-    """A persistent volume, a mount or a revocable share is not for a member."""
+def test_mount_disks_and_revocable_resources_are_not_usable() -> None:
     extras: list[dict[str, Any]] = [{"disk": {"source": {"type": "MOUNT"}}}, {"revocable": {}}]
     for extra in extras:
         resource = Resource.from_json(
@@ -193,6 +193,5 @@ def test_volumes_and_revocable_resources_are_not_plain() -> None:
         assert scalar_total([resource], "disk") == 0.0
 
 
-def test_the_length_of_a_range() -> None:
-    """Both ends belong to a range; one that ends before it begins is empty."""
+def test_a_port_range_includes_both_ends_and_is_empty_if_reversed() -> None:
     assert [len(PortRange(5, 5)), len(PortRange(5, 7)), len(PortRange(5, 4))] == [1, 3, 0]

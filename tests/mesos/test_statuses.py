@@ -1,4 +1,4 @@
-"""What a task's state proves."""
+"""Tests of parsing task statuses, and of which states prove that a task is dead."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ def test_every_state_is_of_exactly_one_kind() -> None:
 
 
 @pytest.mark.parametrize("state", TaskState)
-def test_what_a_state_proves(state: TaskState) -> None:
-    """Dead and out of reach are never both true; an alive task is neither."""
+def test_each_state_is_dead_unreachable_or_neither(state: TaskState) -> None:
     status = TaskStatus(task_id="t", state=state)
     assert (status.dead, status.unreachable) == (
         state in (*DEAD, *REFUSED) and state not in PRESUMED_GONE,
@@ -33,8 +32,8 @@ def test_what_a_state_proves(state: TaskState) -> None:
 
 
 @pytest.mark.parametrize("state", PRESUMED_GONE)
-def test_hearsay_proves_nothing_by_itself(state: TaskState) -> None:
-    """It does as the word of who was there (it has a uuid), or once the member is silent, too."""
+def test_a_presumed_gone_task_is_dead_only_with_a_uuid_or_a_confirmation(state: TaskState) -> None:
+    """A uuid shows that the agent sent the status.  A silent member confirms it as well."""
     said = TaskStatus(task_id="t", state=state)
     assert said.terminal
     assert not said.dead
@@ -48,8 +47,8 @@ def test_unknown_is_not_dead() -> None:
         assert not TaskStatus(task_id="t", state=state).dead
 
 
-def test_who_was_killed_for_its_memory_is_told_what_helps() -> None:
-    """Agents add pages of statistics to it."""
+def test_a_memory_kill_is_summarized_with_the_flag_to_raise() -> None:
+    """The summary omits the pages of statistics that agents append."""
     status = TaskStatus(
         task_id="etcd-1-1",
         state=TaskState.FAILED,
@@ -64,7 +63,7 @@ def test_who_was_killed_for_its_memory_is_told_what_helps() -> None:
 
 
 def test_a_status_is_read() -> None:
-    """All that later decisions read, and nothing more."""
+    """Only the fields that the scheduler uses are kept."""
     status = TaskStatus.from_json(
         {
             "task_id": {"value": "etcd-1-1"},
@@ -89,8 +88,7 @@ def test_a_status_is_read() -> None:
     )
 
 
-def test_a_status_of_the_masters_own_words() -> None:
-    """Reconciled answers may name nothing but task, state and reason."""
+def test_a_reconciliation_status_needs_no_uuid_or_agent_id() -> None:
     status = TaskStatus.from_json(
         {"task_id": {"value": "t"}, "state": "TASK_UNKNOWN", "reason": "REASON_RECONCILIATION"}
     )
@@ -117,8 +115,8 @@ FETCHING = "Failed to launch container: Failed to fetch all URIs for container '
         ("Failed to chown directory to 'nosuch': No such user 'nosuch'", "-mesos-user"),
     ],
 )
-def test_people_hear_what_they_can_do(message: str, remedy: str) -> None:
-    """Agents say what happened, and name no flag of theirs or ours."""
+def test_the_summary_of_a_launch_failure_names_the_flag_to_check(message: str, remedy: str) -> None:
+    """The agent's own message names no flag."""
     status = TaskStatus(task_id="t", state=TaskState.FAILED, message=message)
     assert message in status.summary
     assert remedy in status.summary

@@ -24,8 +24,7 @@ def launched() -> Task:
     return server_task(member, place, record, settings)
 
 
-def test_task_and_executor_share_what_the_member_is_given() -> None:
-    """Task and executor together hold exactly the settings' share: nothing is asked for twice."""
+def test_task_and_executor_resources_add_up_to_the_configured_amounts() -> None:
     info = task_info(launched(), "fw-1")
     sums: dict[str, float] = {}
     for part in (*info["resources"], *info["executor"]["resources"]):
@@ -39,9 +38,7 @@ def test_task_and_executor_share_what_the_member_is_given() -> None:
     ]
 
 
-def test_an_executor_of_its_own() -> None:
-    """The executor is a custom one, of this framework, fetched with etcd beside it, and told of the
-    tool that restores."""
+def test_the_custom_executor_is_fetched_with_etcd_and_knows_the_restore_tool() -> None:
     executor = task_info(launched(), "fw-1")["executor"]
     assert executor["type"] == "CUSTOM"
     assert executor["framework_id"] == {"value": "fw-1"}
@@ -56,31 +53,31 @@ def test_an_executor_of_its_own() -> None:
     assert all(not uri["extract"] for uri in executor["command"]["uris"])
 
 
-def test_the_account_is_named_at_every_launch() -> None:
-    """Mesos never changes the framework's; without a name the task has that one, as "" would be an
-    account that no agent knows."""
+def test_the_command_names_a_user_only_if_one_is_configured() -> None:
+    """Mesos never updates the framework's user, so each launch names it.
+
+    An empty name would be an unknown account, so it is omitted.
+    """
     task = attrs.evolve(launched(), user="etcd")
     assert task_info(task, "fw-1")["executor"]["command"]["user"] == "etcd"
     assert "user" not in task_info(launched(), "fw-1")["executor"]["command"]
 
 
-def test_the_grace_period_goes_to_both() -> None:
-    """Kill policy and shutdown grace are the same time."""
+def test_the_kill_policy_and_the_executor_get_the_same_grace_period() -> None:
     info = task_info(launched(), "fw-1")
     assert info["kill_policy"]["grace_period"] == {"nanoseconds": 15 * 10**9}
     assert info["executor"]["shutdown_grace_period"] == {"nanoseconds": 15 * 10**9}
 
 
-def test_only_peers_are_in_the_discovery_of_peers() -> None:
-    """One port of protocol tcp: Mesos-DNS makes `_etcd-server._tcp` of all of those."""
+def test_only_the_peer_port_is_published_with_protocol_tcp() -> None:
+    """Mesos-DNS builds `_etcd-server._tcp` from every port whose protocol is tcp."""
     discovery = task_info(launched(), "fw-1")["discovery"]
     protocols = [(p["name"], p["protocol"]) for p in discovery["ports"]["ports"]]
     assert discovery["name"] == "etcd-server"
     assert protocols == [("peer", "tcp"), ("client", "client")]
 
 
-def test_the_member_is_told_who_it_is() -> None:
-    """The task's data is the member's description, with the operator's options and its token."""
+def test_the_tasks_data_holds_the_member_spec() -> None:
     task = launched()
     info = task_info(task, "fw-1")
     spec = MemberSpec.from_json(base64.b64decode(info["data"]))
@@ -100,19 +97,17 @@ def test_the_labels_are_enough_to_know_the_member() -> None:
     assert labels["etcd-mesos/client-port"] == "31001"
 
 
-def test_everything_is_json() -> None:
-    """A TaskInfo is sent as JSON."""
+def test_a_task_info_is_serializable_as_json() -> None:
     json.dumps(task_info(launched(), "fw-1"))
 
 
-def test_initial_cluster_names_all() -> None:
-    """`--initial-cluster` lists name=peer URL of every member, in the record's order."""
+def test_initial_cluster_lists_every_members_peer_url_in_order() -> None:
     members = [make.member(1, "a"), make.member(2, "b", scheme="https")]
     assert initial_cluster(members) == "etcd-1=http://10.0.0.1:31000,etcd-2=https://10.0.0.2:31000"
 
 
 def test_initial_cluster_has_the_addresses_that_etcd_lists() -> None:
-    """`etcdctl member update` changes them, and etcd lets nobody join who was told others."""
+    """`etcdctl member update` changes them, and a member with different URLs cannot join."""
     members = [make.member(1, "a", id="1"), make.member(2, "b")]
     changed = listed(1, id="1", peer_urls=("http://one:1", "http://uno:1"))
     told = initial_cluster(members, listing(changed))

@@ -1,4 +1,4 @@
-"""Reservations and volumes: what is reserved for one member is taken by nobody else."""
+"""Tests of reservations and volumes: only the member that they are for may use them."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def scalar(name: str, amount: float, **tags: object) -> Resource:
 
 
 def free(*disks: Resource) -> Offer:
-    """All that a member needs, and these disks."""
+    """Return an offer with enough CPU, memory and ports for a member, plus `disks`."""
     ports = {"range": [{"begin": 31000, "end": 31005}]}
     return offer(
         scalar("cpus", 2.0),
@@ -50,8 +50,7 @@ def free(*disks: Resource) -> Offer:
     )
 
 
-def test_a_member_goes_on_with_what_was_reserved_for_it_and_others_do_not_take_it() -> None:
-    """The volume, cpus, memory and the ports are found again where they were reserved."""
+def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None:
     (place,) = choose_placements([free(scalar("disk", 4096.0))], 1, SETTINGS)
     member = new_member(place, 1, 1, SETTINGS)
     task = server_task(member, place, RECORD, SETTINGS)
@@ -59,7 +58,7 @@ def test_a_member_goes_on_with_what_was_reserved_for_it_and_others_do_not_take_i
     assert {volume_id(one) for one in task.create} == {"etcd-1.fw"}
     kept = [*task.resources, *task.executor_resources]
     assert all(claim_of(one) == RECORD.claim_of("etcd-1") for one in kept)
-    # The same again, as the next offer has it.
+    # The next offer contains the same resources.
     back = offer(*(Resource.from_json(one.to_json()) for one in kept))
     assert choose_placements([back], 1, evolve(SETTINGS, volumes=None)) == ()
     again = restart_placement([back], member, SETTINGS, RECORD.claim_of("etcd-1"))
@@ -69,7 +68,7 @@ def test_a_member_goes_on_with_what_was_reserved_for_it_and_others_do_not_take_i
     assert restart_placement([back], member, SETTINGS, RECORD.claim_of("etcd-2")) is None
     relaunched = server_task(member, again, RECORD, SETTINGS, own_data=True)
     assert relaunched.reserve == relaunched.create == ()
-    # One that was killed for its memory gets more, where there is more.
+    # A raised memory limit takes effect only if the agent has enough spare memory.
     larger = evolve(SETTINGS, memory=1024.0)
     for spare, memory in ((600.0, 1024.0), (100.0, 512.0)):
         beside = offer(*back.resources, scalar("mem", spare))
@@ -90,10 +89,10 @@ def test_a_member_goes_on_with_what_was_reserved_for_it_and_others_do_not_take_i
         (VolumeType.MOUNT, [scalar("disk", 256.0), scalar("disk", 5000.0, **OF_CSI)], None),
     ],
 )
-def test_a_volume_is_made_of_a_disk_of_its_kind_beside_the_sandbox(
+def test_a_volume_needs_a_disk_of_its_type_in_addition_to_the_sandbox(
     kind: VolumeType, disks: list[Resource], size: float | None
 ) -> None:
-    """A whole disk is taken whole."""
+    """A MOUNT disk is always taken whole."""
     volumes = evolve(SETTINGS.volumes, type=kind)
     places = choose_placements([free(*disks)], 1, evolve(SETTINGS, volumes=volumes))
     assert [one.volume.amount for one in places if one.volume] == ([] if size is None else [size])

@@ -48,7 +48,7 @@ def wait_for_routes(front, *members):
         pass
 
 
-def test_progress_requests_json_leases_large_values_and_users(stack, tmp_path):
+def test_progress_requests_json_leases_large_values_and_logins_pass_through(stack, tmp_path):
     etcd, front = stack
     log, command = tmp_path / "watch", front.command("watch", "-i")
     with (
@@ -120,7 +120,7 @@ def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_
 
 @pytest.fixture
 def reaches():
-    """Waits until the checks of an address report a condition, and returns all results."""
+    """Yield a function that checks a URL until it has a condition, and returns all results."""
     events = queue.Queue()
 
     def wait(url, member_id, condition):

@@ -1,4 +1,4 @@
-"""What the proxy runs and when, whatever it hears and in whatever order."""
+"""Tests of when the proxy's controller starts, restarts and stops its front."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ CONTROLLER = Controller()
 
 
 class Stage:
-    """A proxy and the time it lives in."""
+    """Drives the proxy's controller with events, in virtual time."""
 
     def __init__(self, front: Front) -> None:
         self.model = Model(settings=Settings(front=front))
@@ -54,7 +54,7 @@ def signals(commands: tuple[Command, ...]) -> list[int]:
 
 
 def serving(front: Front) -> Stage:
-    """One whose front stands before members 1, 2 and 3."""
+    """Return a Stage whose front is running for members 1, 2 and 3."""
     stage = Stage(front)
     stage.hear(TimerFired())
     assert len(list(starts(stage.found(1, 2, 3)))) == 1
@@ -67,7 +67,6 @@ def exited(run: int, status: int = 0) -> Event:
 
 
 def test_nothing_is_started_before_there_is_a_cluster() -> None:
-    """And what is waited for is told."""
     stage = Stage(FOLLOWS)
     assert stage.hear(TimerFired()) == (w.FindCluster(),)
     assert stage.hear(w.ClusterNotFound(why="no framework", outdated=False)) == ()
@@ -76,20 +75,19 @@ def test_nothing_is_started_before_there_is_a_cluster() -> None:
     assert stage.hear(TimerFired(), 0.5) == (w.FindCluster(),)
 
 
-def test_a_front_that_follows_stays_while_members_move() -> None:
-    """One after the other, until none is left of those it was started for."""
+def test_a_syncing_front_keeps_running_while_members_are_replaced_in_turn() -> None:
     stage = serving(FOLLOWS)
     for numbers in ((2, 3), (2, 3, 4), (3, 4, 5), (4, 5, 6)):
         assert signals(stage.found(*numbers)) == []
 
 
-def test_a_front_that_follows_cannot_follow_everybody_at_once() -> None:
-    """Nobody whom it knew is left to be asked."""
+def test_a_syncing_front_is_restarted_if_all_members_change_at_once() -> None:
+    """None of the members that it could sync from is left."""
     assert signals(serving(FOLLOWS).found(4, 5, 6)) == [signal.SIGTERM]
 
 
-def test_watches_are_not_merged_where_etcd_has_users() -> None:
-    """Another front takes the place of one that would, and stays when users are switched off."""
+def test_the_gateway_replaces_grpc_proxy_when_authentication_is_enabled() -> None:
+    """grpc-proxy would merge watches.  Once auth is disabled, it returns at the next restart."""
     stage = serving(evolve(FOLLOWS, kind_with_auth=FrontKind.GATEWAY))
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     assert signals(stage.hear(with_users)) == [signal.SIGTERM]
@@ -101,18 +99,19 @@ def test_watches_are_not_merged_where_etcd_has_users() -> None:
     assert start.arguments[0] == "grpc-proxy"
 
 
-def test_who_insists_on_a_front_that_merges_watches_is_warned(
+def test_an_explicit_grpc_proxy_logs_a_warning_when_auth_is_enabled(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """With -front=grpc-proxy, once users are switched on."""
     before = evolve(serving(FOLLOWS).model, phase="serving")
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     log_step(with_users, before, CONTROLLER.step(before, with_users, 1.0))
     assert "watches on the same key will stop receiving" in caplog.text
 
 
-def test_what_is_waited_for_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
-    """Until the cluster is found: two reasons may take turns for days."""
+def test_each_lookup_failure_is_logged_once_until_the_cluster_is_found(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Two reasons may alternate for days."""
     caplog.set_level("INFO")
     stage = Stage(FOLLOWS)
 
@@ -131,16 +130,16 @@ def test_what_is_waited_for_is_logged_once(caplog: pytest.LogCaptureFixture) -> 
     assert len(caplog.records) == 3
 
 
-def test_a_front_that_follows_is_told_no_members_where_etcd_has_users() -> None:
-    """So it is another one after each move; switching users on moves nobody."""
+def test_with_auth_a_syncing_front_is_restarted_when_members_change() -> None:
+    """The front is denied the member list.  Enabling authentication alone causes no restart."""
     stage, before, after = serving(FOLLOWS), cluster(1, 2, 3), cluster(2, 3, 4)
     assert signals(stage.hear(w.ClusterFound(cluster=evolve(before, has_users=True)))) == []
     moved = w.ClusterFound(cluster=evolve(after, has_users=True))
     assert signals(stage.hear(moved)) == [signal.SIGTERM]
 
 
-def test_a_front_asks_no_members_that_would_send_it_to_its_own_machine() -> None:
-    """Once one joins that does, and until it is gone."""
+def test_auto_sync_is_off_while_a_member_advertises_a_loopback_url() -> None:
+    """The front would connect to its own machine."""
     stage = serving(FOLLOWS)
     for numbers in ((1, 2, 3), (1, 2, 3, 4)):
         elsewhere = evolve(cluster(*numbers), as_listed=False)
@@ -153,8 +152,8 @@ def test_a_front_asks_no_members_that_would_send_it_to_its_own_machine() -> None
     assert f"{w.AUTO_SYNC}=1s" in start.arguments
 
 
-def test_a_front_that_can_only_follow_gives_way_to_one_that_does_not() -> None:
-    """Before members that would send it to its own machine; and is back once those are gone."""
+def test_the_gateway_replaces_the_v2_proxy_while_a_member_has_a_loopback_url() -> None:
+    """The v2 proxy always syncs, so it would connect to its own machine."""
     stage = serving(evolve(FOLLOWS, kind=FrontKind.V2_PROXY))
     elsewhere = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), as_listed=False))
     assert signals(stage.hear(elsewhere)) == [signal.SIGTERM]
@@ -167,10 +166,10 @@ def test_a_front_that_can_only_follow_gives_way_to_one_that_does_not() -> None:
 
 
 @pytest.mark.parametrize("numbers", [(2, 3), (1, 2, 3, 4), (2, 3, 4)])
-def test_a_front_that_does_not_follow_is_another_one_after_each_move(
+def test_a_non_syncing_front_is_restarted_on_every_member_change(
     numbers: tuple[int, ...],
 ) -> None:
-    """Also without those that are gone; the next one starts as soon as the address is free."""
+    """A removal counts too.  The next front starts as soon as the address is free."""
     stage = serving(STAYS)
     assert signals(stage.found(1, 2, 3)) == []
     assert signals(stage.found(*numbers)) == [signal.SIGTERM]
@@ -180,14 +179,13 @@ def test_a_front_that_does_not_follow_is_another_one_after_each_move(
 
 
 @pytest.mark.parametrize("front", [FOLLOWS, STAYS])
-def test_another_cluster_has_another_front(front: Front) -> None:
-    """Even at the very same endpoints: a seed lives where its member lived."""
+def test_a_new_cluster_id_restarts_the_front(front: Front) -> None:
+    """The endpoints may be the same, because a seed keeps its member's address."""
     stage = serving(front)
     assert signals(stage.found(1, 2, 3, cluster_id=OTHER_ID)) == [signal.SIGTERM]
 
 
-def test_no_front_stands_before_a_cluster_that_counts_no_more() -> None:
-    """It goes, and none comes until another cluster is found."""
+def test_an_outdated_cluster_stops_the_front_until_another_is_found() -> None:
     stage = serving(FOLLOWS)
     gone = w.ClusterNotFound(why="another cluster answers", outdated=True)
     assert signals(stage.hear(gone)) == [signal.SIGTERM]
@@ -196,13 +194,12 @@ def test_no_front_stands_before_a_cluster_that_counts_no_more() -> None:
 
 
 def test_a_front_stays_while_its_cluster_cannot_be_found() -> None:
-    """Scheduler, master and quorum may be gone for a while: the front does what can be done."""
+    """The scheduler, the master or the quorum may be down only briefly."""
     stage = serving(STAYS)
     assert signals(stage.hear(w.ClusterNotFound(why="no quorum", outdated=False))) == []
 
 
-def test_a_front_that_ends_by_itself_is_started_again_ever_more_slowly() -> None:
-    """At once it would be a busy loop; the pause has an end."""
+def test_a_crashing_front_is_restarted_with_capped_backoff() -> None:
     stage, pauses = serving(STAYS), []
     for run in range(1, 12):
         assert list(starts(stage.hear(exited(run, 1)))) == []
@@ -216,23 +213,22 @@ def test_a_front_that_ends_by_itself_is_started_again_ever_more_slowly() -> None
     assert pauses[-1] == 15.0
 
 
-def test_a_front_that_ran_well_is_started_again_at_once() -> None:
-    """It died of something that came later."""
+def test_a_front_that_crashes_after_a_long_run_is_restarted_at_once() -> None:
     stage = serving(STAYS)
     stage.now += 100
     assert len(list(starts(stage.hear(exited(1, -9))))) == 1
 
 
 def fail_check(stage: Stage) -> list[int]:
-    """The next check comes and fails; returns the signals that this leads to."""
+    """Make the next front check fail, and return the signals that the controller sends."""
     stage.hear(TimerFired(), 2.0)
     assert stage.model.running is not None
     assert stage.model.under_way(w.CheckFront)
     return signals(stage.hear(w.FrontChecked(run=1, well=False)))
 
 
-def test_a_front_that_answers_nothing_while_the_cluster_does_is_another_one() -> None:
-    """Not at the first time, which an election may be the cause of."""
+def test_a_front_is_restarted_after_three_failed_checks_of_a_live_cluster() -> None:
+    """A single failure may be caused by an election."""
     stage, sent = serving(FOLLOWS), []
     for _ in range(3):
         stage.found(1, 2, 3, after=0.1)
@@ -240,8 +236,8 @@ def test_a_front_that_answers_nothing_while_the_cluster_does_is_another_one() ->
     assert sent == [[], [], [signal.SIGTERM]]
 
 
-def test_the_front_after_a_bad_one_speaks_to_members_the_other_way() -> None:
-    """Whether they take TLS is seen by trying: a proxy may have its certificate before they do."""
+def test_restarts_of_a_failing_front_alternate_between_urls_and_addresses() -> None:
+    """Only trying shows whether members accept TLS.  A proxy may get its certificate first."""
     stage, given = serving(FOLLOWS), []
     for _ in range(2):
         for _ in range(3):
@@ -256,8 +252,8 @@ def test_the_front_after_a_bad_one_speaks_to_members_the_other_way() -> None:
     ]
 
 
-def test_a_front_without_tls_is_another_one_once_members_want_it() -> None:
-    """With the first that takes nothing else: the others take it, too."""
+def test_a_plaintext_front_is_restarted_once_a_member_requires_tls() -> None:
+    """By the time one member requires TLS, all the others accept it."""
     stage = serving(FOLLOWS)
     stage.model = evolve(
         stage.model, by_scheme=True, running=evolve(stage.model.running, by_scheme=True)
@@ -271,8 +267,8 @@ def test_a_front_without_tls_is_another_one_once_members_want_it() -> None:
     assert signals(stage.hear(w.ClusterFound(cluster=found))) == []
 
 
-def test_a_cluster_that_does_not_answer_makes_no_front_bad() -> None:
-    """Nor does one that answers again, before the front had its time to notice."""
+def test_checks_that_fail_during_a_cluster_outage_do_not_restart_the_front() -> None:
+    """After the outage, the front gets time to reconnect."""
     stage = serving(FOLLOWS)
     for _ in range(5):
         stage.hear(w.ClusterNotFound(why="no quorum", outdated=False), 0.1)
@@ -287,7 +283,7 @@ def test_a_cluster_that_does_not_answer_makes_no_front_bad() -> None:
     assert fail_check(stage) == []
 
 
-def test_a_signal_is_passed_on_and_its_end_waited_for() -> None:
+def test_a_stop_signal_is_forwarded_and_the_proxy_waits_for_the_front() -> None:
     """A front that ignores it is killed."""
     stage = serving(FOLLOWS)
     assert signals(stage.hear(w.StopAsked(signal=signal.SIGINT))) == [signal.SIGINT]
@@ -297,15 +293,14 @@ def test_a_signal_is_passed_on_and_its_end_waited_for() -> None:
     assert stage.hear(exited(1, -9)) == (Exit(status=0),)
 
 
-def test_without_a_front_the_end_comes_at_once() -> None:
-    """Also while it is being looked for."""
+def test_without_a_front_the_proxy_exits_at_once() -> None:
+    """It does not wait for a lookup that is in progress."""
     stage = Stage(FOLLOWS)
     stage.hear(TimerFired())
     assert stage.hear(w.StopAsked(signal=signal.SIGTERM)) == (Exit(status=0),)
 
 
-def test_an_answer_of_an_earlier_front_changes_nothing() -> None:
-    """It may come late."""
+def test_a_late_check_result_of_an_earlier_front_is_ignored() -> None:
     stage = serving(STAYS)
     stage.hear(TimerFired(), 2.0)
     stage.found(4)
@@ -333,13 +328,13 @@ class AnyOrder(
         settled=lambda model: model.phase == "serving",
     )
 ):
-    """Whatever happens: one front at a time, only before a cluster that counts, and never stuck."""
+    """At most one front runs, only for the current cluster, and the proxy never gets stuck."""
 
     never_lost = CONTROLLER.commands
     alive = 0
-    """The run of the front that lives; it dies with the proxy."""
+    """The run number of the running front, or 0.  The front dies with the proxy."""
     look: Event = w.ClusterFound(cluster=cluster(1))
-    """What a look comes to."""
+    """The result of the next cluster lookup."""
 
     def begin(self):
         self.alive = 0

@@ -1,4 +1,4 @@
-"""What etcd's own fronts do with the command lines they are given, with real etcd."""
+"""Tests of etcd's own fronts, run with the command lines that the proxy builds."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def make_front(tmp_path: Path) -> Iterator[MakeFront]:
     made: list[FrontProcess] = []
 
     def make(version: str, kind: FrontKind | None) -> tuple[Front, FrontProcess, Posted]:
-        """None: the operator chose none."""
+        """Create a front of `kind`.  None means that -front is not set."""
         address = f"127.0.0.1:{free_port()}"
         config = ProxyConfig(
             master="127.0.0.1:1", front=kind.value if kind else "", listen_client_urls=address
@@ -86,7 +86,7 @@ def found(etcd: EtcdCluster) -> Cluster:
 def etcdctl(
     version: str, address: str, *arguments: str, seconds: float = PATIENCE, value: bytes = b""
 ) -> bool:
-    """Whether it succeeds.  `value` is what `put` reads when it is given none."""
+    """Run etcdctl with `value` on stdin, and return whether it succeeds."""
     done = subprocess.run(
         [str(binary(version, "etcdctl")), f"--endpoints={address}", *timeouts(seconds), *arguments],
         capture_output=True,
@@ -100,11 +100,10 @@ def etcdctl(
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("kind", ETCD_FRONTS)
-def test_each_front_serves_and_ends(
+def test_each_front_serves_and_exits_on_sigterm(
     tmp_path: Path, make_front: MakeFront, version: str, kind: FrontKind
 ) -> None:
-    """It starts, answers /health once it can, takes what members take, and is gone after a
-    signal."""
+    """The v3 fronts also accept values above etcd's default size limit."""
     front, process, posted = make_front(version, kind)
     with etcd_cluster(version, 1, tmp_path / "etcd", "--max-request-bytes=4194304") as etcd:
         start = StartFront(run=1, arguments=front.arguments(found(etcd)))
@@ -126,10 +125,10 @@ def test_each_front_serves_and_ends(
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("kind", [FrontKind.GRPC_PROXY, FrontKind.GATEWAY])
-def test_a_front_is_well_before_an_etcd_with_users(
+def test_a_front_stays_healthy_when_authentication_is_enabled(
     tmp_path: Path, make_front: MakeFront, version: str, kind: FrontKind
 ) -> None:
-    """It asks as nobody in particular, is refused, and serves those who are users."""
+    """The anonymous check is denied, but authenticated clients are served."""
     front, process, posted = make_front(version, kind)
     with etcd_cluster(version, 1, tmp_path / "etcd") as etcd:
         process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
@@ -141,10 +140,10 @@ def test_a_front_is_well_before_an_etcd_with_users(
 
 
 @pytest.mark.parametrize("users", [False, True])
-def test_a_proxy_has_its_certificate_before_members_do(
+def test_a_front_with_a_certificate_reaches_plaintext_members_only_by_url(
     tmp_path: Path, make_front: MakeFront, users: bool
 ) -> None:
-    """A front that tries TLS in vain is not well, and one that goes by members' URLs serves."""
+    """Given bare addresses, it tries TLS and fails its check."""
     version, root = VERSIONS[-1], "root:secret"
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     files = (flag.partition("=")[2] for flag in certified(tmp_path))
@@ -169,7 +168,7 @@ def test_a_proxy_has_its_certificate_before_members_do(
 
 
 def _answers(front: Front) -> bool:
-    """Whatever it says."""
+    """Return whether the front responds to /health, healthy or not."""
     try:
         return bool(
             send_request(f"http://{front.listen}", "/health", Deadline.from_now(PATIENCE)).body
@@ -191,11 +190,13 @@ def _is_well(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_front_is_well_before_an_etcd_that_is_full(
+def test_a_front_stays_healthy_while_etcd_is_out_of_space(
     tmp_path: Path, make_front: MakeFront, version: str
 ) -> None:
-    """Under the alarm a member calls itself unhealthy, also through a front; but through it clients
-    delete keys, and a front that is started again cuts them off."""
+    """Under NOSPACE a member reports itself unhealthy, also through a front.
+
+    Restarting the front would disconnect the clients that are deleting keys.
+    """
     with etcd_cluster(version, 1, tmp_path / "etcd", "--quota-backend-bytes=65536") as etcd:
         while etcdctl(version, etcd.members[0].client_url, "put", "key", value=b"x" * 20_000):
             pass
@@ -207,8 +208,10 @@ def test_a_front_is_well_before_an_etcd_that_is_full(
             process.close()
 
 
-def test_the_old_proxy_forgets_whom_it_knew(tmp_path: Path, make_front: MakeFront) -> None:
-    """It keeps its members on disk, and would go on asking those."""
+def test_a_restarted_v2_proxy_forgets_its_former_members(
+    tmp_path: Path, make_front: MakeFront
+) -> None:
+    """It stores its members on disk, and would otherwise keep using them."""
     front, process, posted = make_front(VERSIONS[-1], FrontKind.V2_PROXY)
     for run in (1, 2):
         with etcd_cluster(VERSIONS[-1], 1, tmp_path / f"etcd-{run}") as etcd:
@@ -219,17 +222,15 @@ def test_the_old_proxy_forgets_whom_it_knew(tmp_path: Path, make_front: MakeFron
             assert {type(posted.next(Event)) for _ in range(2)} == {CommandDone, FrontExited}
 
 
-def test_which_grpc_proxy_follows(make_front: MakeFront) -> None:
+def test_only_the_newer_grpc_proxy_syncs_members(make_front: MakeFront) -> None:
     """Debian's 3.4.23 knows no automatic sync, 3.5.30 does."""
     follows = {v: make_front(v, FrontKind.GRPC_PROXY)[0].syncs_members for v in VERSIONS}
     assert follows == {VERSIONS[0]: False, VERSIONS[1]: True}
     assert not make_front(VERSIONS[-1], FrontKind.GATEWAY)[0].syncs_members
 
 
-def test_a_front_that_follows_sends_nothing_to_a_learner(
-    tmp_path: Path, make_front: MakeFront
-) -> None:
-    """etcd's own sync leaves learners out, which refuse nearly everything, and takes in voters."""
+def test_a_syncing_front_sends_nothing_to_a_learner(tmp_path: Path, make_front: MakeFront) -> None:
+    """etcd's sync skips learners, which refuse nearly all requests, and adds new voters."""
     version = VERSIONS[-1]
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     with etcd_cluster(version, 1, tmp_path / "etcd") as etcd:
@@ -254,10 +255,8 @@ def test_a_front_that_follows_sends_nothing_to_a_learner(
             etcd.members[0].signal(signal.SIGCONT)
 
 
-def test_a_watch_outlives_a_member_that_answers_nothing_any_more(
-    tmp_path: Path, make_front: MakeFront
-) -> None:
-    """As when its machine has lost its power, which closes no connection."""
+def test_a_watch_survives_a_frozen_member(tmp_path: Path, make_front: MakeFront) -> None:
+    """This resembles a power loss, which closes no connections."""
     version = VERSIONS[-1]
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     log = tmp_path / "seen"
@@ -280,7 +279,7 @@ def test_a_watch_outlives_a_member_that_answers_nothing_any_more(
             watcher.wait()
 
 
-def test_watches_of_users_see_all_however_late_they_begin(
+def test_authenticated_watches_keep_working_after_the_first_token_expires(
     tmp_path: Path, make_front: MakeFront
 ) -> None:
     """grpc-proxy would merge them under the first one's token, which etcd forgets."""
@@ -294,7 +293,7 @@ def test_watches_of_users_see_all_however_late_they_begin(
         watchers, logs = {}, [tmp_path / name for name in ("first", "second")]
 
         def watches(log: Path) -> bool:
-            """On a slow machine its own token expires before its watch begins, and etcdctl ends."""
+            """Return whether the watch works.  Restart etcdctl if its token expired too early."""
             if log not in watchers or watchers[log].poll() is not None:
                 with open(log, "wb") as seen:
                     watchers[log] = _watcher(version, front, seen, root)
@@ -303,7 +302,7 @@ def test_watches_of_users_see_all_however_late_they_begin(
         try:
             for log in logs:
                 until(partial(watches, log), log.name)
-                time.sleep(3.0)  # who asks whether a token has ended prolongs it
+                time.sleep(3.0)  # polling a token would extend its lifetime
             for log in logs:
                 until(partial(_told, version, front.listen, log, b"later", root), log.name)
         finally:
@@ -318,6 +317,7 @@ def _watcher(version: str, front: Front, seen: IO[bytes], *flags: str) -> subpro
 
 
 def _told(version: str, endpoints: str, log: Path, value: bytes, *flags: str) -> bool:
+    """Write `value`, and return whether the watcher's `log` contains it."""
     etcdctl(version, endpoints, *flags, "put", "key", value.decode())
     return value in log.read_bytes()
 
@@ -349,8 +349,7 @@ def _answers_serializable(version: str, front: Front) -> bool:
     return etcdctl(version, front.listen, "get", key, "--consistency=s", seconds=2)
 
 
-def test_a_front_that_cannot_be_started(tmp_path: Path) -> None:
-    """It is a failure of the command, not of the daemon."""
+def test_a_front_that_cannot_start_fails_only_the_command(tmp_path: Path) -> None:
     posted = Posted()
     process = FrontProcess(
         posted, folder=tmp_path, binary=str(tmp_path / "etcd"), address="127.0.0.1:1"
@@ -366,8 +365,8 @@ def test_a_front_that_cannot_be_started(tmp_path: Path) -> None:
     assert "closing" in posted.next(CommandFailed).reason
 
 
-def test_a_front_starts_again_where_tmp_was_cleaned(tmp_path: Path) -> None:
-    """Hosts delete there what was not used for days, such as a front's empty folder."""
+def test_a_front_starts_even_if_its_folder_was_deleted(tmp_path: Path) -> None:
+    """Hosts delete entries of /tmp that are unused for days, such as a front's empty folder."""
     posted, folder = Posted(), tmp_path / "front"
     folder.mkdir()
     program = shutil.which("true")

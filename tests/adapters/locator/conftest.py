@@ -1,4 +1,4 @@
-"""Servers that say what a test wants, closed at its end."""
+"""The fixture that closes a test's stub servers."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.adapters.locator.servers import Server
 
 @pytest.fixture
 def servers() -> Iterator[list[Server]]:
-    """Those that the test made."""
-    made: list[Server] = []
-    yield made
-    for server in made:
+    """Collect the servers that the test starts, and close them at its end."""
+    started: list[Server] = []
+    yield started
+    for server in started:
         server.close()

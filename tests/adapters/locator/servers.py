@@ -1,4 +1,4 @@
-"""A master and schedulers that say what a test wants, about real etcd clusters."""
+"""Stubs of a Mesos master and of schedulers, whose responses describe real etcd clusters."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TASKS = "/tasks?framework_id=fw-1&limit=10000"
 
 
 class Server(ScriptedMaster):
-    """Answers what it has by path, 404 for the rest."""
+    """An HTTP server that returns `bodies[path]` as JSON, and 404 for other paths."""
 
     def __init__(self, bodies: Mapping[str, Any]) -> None:
         super().__init__()
@@ -33,6 +33,7 @@ class Server(ScriptedMaster):
 
     @property
     def asked(self) -> list[str]:
+        """Return the paths requested so far."""
         return [request.path for request in self.requests]
 
 
@@ -45,7 +46,7 @@ def id_of(cluster: EtcdCluster) -> str:
 
 
 def task(number: int, client_url: str, **changes: Any) -> dict[str, Any]:
-    """A member's task as masters list it."""
+    """Return a member's task as the master lists it."""
     scheme, host, port = client_url.replace("//", "").split(":")
     member = make.member(number, "a", scheme=scheme, host=host, client_port=int(port))
     labels = [{"key": k, "value": v} for k, v in labels_of(member, make.record(member))]
@@ -64,9 +65,12 @@ def master(
     webui: str = "",
     others: Mapping[str, Any] | None = None,
 ) -> Server:
-    """One that knows cluster `c`, whose members are of these clusters."""
+    """Start a master that lists framework `etcd-c`, with one task for each of `clusters`.
+
+    `others` overrides response bodies by path.  A body of None makes the path return 404.
+    """
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "webui_url": webui}
-    tasks = [task(n, url_of(one)) for n, one in enumerate(clusters, 1)]
+    tasks = [task(n, url_of(cluster)) for n, cluster in enumerate(clusters, 1)]
     bodies = {
         SUMMARY: {"slaves": [], "frameworks": [framework]},
         TASKS: {"tasks": tasks},
@@ -77,7 +81,7 @@ def master(
 
 
 def scheduler(servers: list[Server], cluster: EtcdCluster, **changes: Any) -> Server:
-    """The one of cluster `c`, which announces this cluster."""
+    """Start a scheduler of cluster `c` that announces `cluster` in /stats."""
     members = [{"clientURL": url_of(cluster)}]
     body = stats(**{"cluster_id": id_of(cluster), "members": members, **changes})
     servers.append(Server({"/stats": body}))

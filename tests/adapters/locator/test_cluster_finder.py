@@ -1,4 +1,4 @@
-"""Finding real etcd clusters: who is asked, for what and how often."""
+"""Tests of ClusterFinder with real etcd: which servers it queries, and how often."""
 
 from __future__ import annotations
 
@@ -65,10 +65,9 @@ def finder(at: Server, *schedulers: Server, clock: Clock | None = None) -> Clust
     return ClusterFinder(wanted, FixedMaster(at.address), clock=clock or Clock())
 
 
-def test_the_masters_smallest_answers_lead_to_the_cluster(
+def test_the_masters_summary_and_task_list_suffice_to_find_the_cluster(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """A summary, and the tasks of one framework."""
     there = master(servers, etcd)
     found = finder(there).find()
     assert found.client_urls == (url_of(etcd),)
@@ -76,8 +75,10 @@ def test_the_masters_smallest_answers_lead_to_the_cluster(
     assert there.asked == [SUMMARY, TASKS]
 
 
-def test_a_scheduler_spares_the_master(servers: list[Server], etcd: EtcdCluster) -> None:
-    """The master is read only once, for the framework's ID, while the scheduler responds."""
+def test_the_master_is_read_only_once_while_the_scheduler_responds(
+    servers: list[Server], etcd: EtcdCluster
+) -> None:
+    """That one read is for the framework's ID."""
     there, word = master(servers, etcd), scheduler(servers, etcd)
     looking = finder(there, word)
     for _ in range(3):
@@ -86,11 +87,13 @@ def test_a_scheduler_spares_the_master(servers: list[Server], etcd: EtcdCluster)
     assert word.asked == 3 * ["/stats"]
 
 
-def test_an_address_of_the_members_own_machine_is_none_for_others(
+def test_a_loopback_client_url_is_replaced_by_the_schedulers_url_for_it(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """etcd advertises http://localhost:2379 by default, as members outside may: there the proxy
-    would find itself.  The scheduler knows a better one."""
+    """External members may advertise etcd's default, http://localhost:2379.
+
+    At that address the proxy would connect to itself.
+    """
     url = url_of(etcd).replace("127.0.0.1", "0.0.0.0")
     told = {"id": etcd.members[0].member_id(), "clientURL": url}
     word = scheduler(servers, etcd, members=[told])
@@ -103,7 +106,7 @@ def test_an_address_of_the_members_own_machine_is_none_for_others(
 def test_the_scheduler_that_the_master_names_is_asked(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """Once; from then on it spares the master."""
+    """The master is read only once, to find that scheduler."""
     word = scheduler(servers, etcd)
     there = master(servers, webui=f"http://{word.address}")
     looking = finder(there)
@@ -112,27 +115,28 @@ def test_the_scheduler_that_the_master_names_is_asked(
     assert there.asked == [SUMMARY, TASKS]
 
 
-def test_a_standby_is_no_word(servers: list[Server], etcd: EtcdCluster) -> None:
-    """The next one is asked."""
+def test_a_standby_is_skipped_for_the_next_scheduler(
+    servers: list[Server], etcd: EtcdCluster
+) -> None:
     standby, word = scheduler(servers, etcd, role="standby"), scheduler(servers, etcd)
     there = master(servers)
     assert finder(there, standby, word).find().client_urls == (url_of(etcd),)
     assert there.asked == [SUMMARY, TASKS]
 
 
-def test_who_has_no_certificate_is_told_to_get_one(
+def test_a_member_with_tls_makes_the_error_ask_for_certificates(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """Members with TLS answer nobody else; that theirs is not trusted would not say so."""
+    """An "untrusted certificate" error would not say that a client certificate is required."""
     word = scheduler(servers, etcd, members=[{"clientURL": "https://127.0.0.1:1"}])
     with pytest.raises(NotFound, match=r"https://127\.0\.0\.1:1: uses TLS: provide the CA"):
         finder(master(servers), word).find()
 
 
-def test_a_standby_leads_to_the_scheduler_that_acts(
+def test_a_standby_leads_to_the_active_scheduler(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
-    """A new cluster is found at once, though the master was asked in vain for a while."""
+    """A new cluster is found at once, without waiting for the next read of the master."""
     word, clock = scheduler(servers, etcd), Clock()
     there = master(servers, etcd)
     looking = finder(there, word, clock=clock)
@@ -151,7 +155,7 @@ def test_a_standby_leads_to_the_scheduler_that_acts(
 def test_an_older_master_is_asked_for_its_state(
     servers: list[Server], etcd: EtcdCluster, path: str
 ) -> None:
-    """Before the summary there was nothing smaller."""
+    """Old masters have no /state-summary."""
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "tasks": [task(1, url_of(etcd))]}
     state = {"slaves": [], "frameworks": [framework]}
     there = master(servers, others={SUMMARY: None, path: state})
@@ -162,7 +166,7 @@ def test_an_older_master_is_asked_for_its_state(
 def test_a_master_that_cannot_filter_tasks_is_asked_for_its_state(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """What it lists may not be all."""
+    """Its task list may be incomplete."""
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "tasks": [task(1, url_of(etcd))]}
     others = [task(9, "http://127.0.0.1:1", framework_id="fw-2")]
     bodies = {TASKS: {"tasks": others}, STATE: {"slaves": [], "frameworks": [framework]}}
@@ -171,11 +175,13 @@ def test_a_master_that_cannot_filter_tasks_is_asked_for_its_state(
     assert there.asked == [SUMMARY, TASKS, STATE]
 
 
-def test_two_clusters_that_answer_are_none_without_the_schedulers_word(
+def test_only_the_scheduler_decides_between_two_responding_clusters(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
-    """After a reseed old members may live on: neither is taken by chance, and the one that the
-    scheduler announced is kept when it tells nothing more."""
+    """Old members may survive a reseed.
+
+    The announced cluster is kept after the scheduler stops responding.
+    """
     there = master(servers, etcd, another)
     with pytest.raises(NotFound, match="members of 2 clusters answer"):
         finder(there).find()
@@ -188,11 +194,10 @@ def test_two_clusters_that_answer_are_none_without_the_schedulers_word(
         assert looking.find() == found
 
 
-def test_the_announced_cluster_takes_the_place_of_the_known_one(
+def test_the_announced_cluster_replaces_the_known_one(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
-    """Though the known one still answers; and nobody goes back to it, whether the new one answers
-    or not."""
+    """The finder never returns to the old cluster, even if only the old one responds."""
     word = scheduler(servers, etcd)
     looking = finder(master(servers, etcd), word)
     assert looking.find().cluster_id == id_of(etcd)
@@ -211,10 +216,10 @@ def test_the_announced_cluster_takes_the_place_of_the_known_one(
     assert (found.cluster_id, found.client_urls) == (id_of(another), (url_of(another),))
 
 
-def test_what_is_not_announced_is_not_found(
+def test_an_unannounced_cluster_is_not_used_even_if_it_responds(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
-    """Though it answers, and nobody else does: a seed that its scheduler has not verified yet."""
+    """It may be a seed that the scheduler has not verified yet."""
     word = scheduler(servers, etcd, cluster_id=id_of(another), why="verifies the seed")
     looking = finder(master(servers, etcd), word)
     with pytest.raises(NotFound, match="has not announced"):
@@ -225,10 +230,8 @@ def test_what_is_not_announced_is_not_found(
             looking.find()
 
 
-def test_a_cluster_that_is_reseeded_is_not_to_be_used(
-    servers: list[Server], etcd: EtcdCluster
-) -> None:
-    """Whatever answers meanwhile may be a seed that is given up; then it is as it was."""
+def test_the_cluster_is_not_used_during_a_reseed(servers: list[Server], etcd: EtcdCluster) -> None:
+    """A member that responds meanwhile may be a seed that is abandoned later."""
     word = scheduler(servers, etcd)
     looking = finder(master(servers), word)
     found = looking.find()
@@ -240,10 +243,10 @@ def test_a_cluster_that_is_reseeded_is_not_to_be_used(
     assert looking.find() == found
 
 
-def test_a_scheduler_without_a_cluster_changes_nothing(
+def test_a_scheduler_without_a_cluster_does_not_outdate_the_known_one(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """It may just load its record."""
+    """The scheduler may still be loading its record."""
     word = scheduler(servers, etcd)
     looking = finder(master(servers), word)
     looking.find()
@@ -267,16 +270,17 @@ def test_a_scheduler_without_a_cluster_changes_nothing(
         ({SUMMARY: 7}, "cannot be read"),
     ],
 )
-def test_what_is_missing_is_said(servers: list[Server], bodies: dict[str, Any], why: str) -> None:
-    """In one line."""
+def test_the_error_says_in_one_line_what_is_missing(
+    servers: list[Server], bodies: dict[str, Any], why: str
+) -> None:
     there = master(servers, others=bodies)
     with pytest.raises(NotFound, match=why) as caught:
         finder(there).find()
     assert "\n" not in str(caught.value)
 
 
-def test_the_master_is_asked_ever_more_seldom(servers: list[Server]) -> None:
-    """While there is no cluster: after 1, 2, 4, 8 and then every 10 s."""
+def test_reads_of_the_master_back_off_while_there_is_no_cluster(servers: list[Server]) -> None:
+    """The delays are 1, 2, 4, 8 and then 10 s."""
     there, clock, asked_at = master(servers), Clock(), []
     looking = finder(there, clock=clock)
     for second in range(40):
@@ -289,15 +293,14 @@ def test_the_master_is_asked_ever_more_seldom(servers: list[Server]) -> None:
     assert asked_at == [0, 1, 3, 7, 15, 25, 35]
 
 
-def test_a_scheduler_that_is_not_there_is_said() -> None:
-    """Beside what the master says: its address may be wrong."""
+def test_the_error_names_an_unreachable_scheduler_as_well_as_the_master() -> None:
+    """The scheduler's address may be wrong."""
     wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=("127.0.0.1:2",))
     with pytest.raises(NotFound, match=r"127\.0\.0\.1:1.*; its scheduler: .* 127\.0\.0\.1:2: .+"):
         ClusterFinder(wanted, FixedMaster("127.0.0.1:1")).find()
 
 
-def test_a_master_that_is_not_there_is_said() -> None:
-    """By its address."""
+def test_the_error_names_an_unreachable_master() -> None:
     wanted = Wanted(cluster_name="c", framework_name="etcd-c")
     with pytest.raises(NotFound, match=r"could not connect to 127\.0\.0\.1:1"):
         ClusterFinder(wanted, FixedMaster("127.0.0.1:1")).find()
@@ -306,8 +309,7 @@ def test_a_master_that_is_not_there_is_said() -> None:
 @pytest.mark.parametrize(
     "url", ["", "ftp://h:1", "http://h:x", "http://h/path", "http://", "http://h h:1"]
 )
-def test_what_is_no_admin_url(url: str) -> None:
-    """Refused by name, wherever it comes from."""
+def test_a_malformed_admin_url_is_rejected(url: str) -> None:
     with pytest.raises(BadUsage):
         admin_address(url)
     wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=(url,))
@@ -316,7 +318,6 @@ def test_what_is_no_admin_url(url: str) -> None:
 
 
 def test_the_admin_port_has_a_default() -> None:
-    """The scheduler's own."""
     assert str(admin_address("http://h")) == str(admin_address("h")) == "h:23400"
     assert str(admin_address("http://[fd00::1]:80/")) == "[fd00::1]:80"
 
@@ -324,8 +325,9 @@ def test_the_admin_port_has_a_default() -> None:
 @pytest.mark.parametrize(
     "body", [{"cluster_name": "d"}, stats(cluster_name="d"), [], "text", stats(role="standby")]
 )
-def test_what_is_no_word(servers: list[Server], body: Any) -> None:
-    """Of another cluster, of a standby, of something else."""
+def test_stats_that_are_foreign_malformed_or_from_a_standby_are_not_used(
+    servers: list[Server], body: Any
+) -> None:
     servers.append(Server({"/stats": body}))
     search = finder(master(servers), servers[0])
     with pytest.raises(NotFound):
@@ -333,8 +335,8 @@ def test_what_is_no_word(servers: list[Server], body: Any) -> None:
     assert str(servers[0].address) in search.scheduler_failure
 
 
-def test_certificates_that_are_being_renewed_are_read_again_next_time() -> None:
-    """The certificate is there a moment before its key."""
+def test_a_half_renewed_certificate_raises_not_found_instead_of_bad_usage() -> None:
+    """The certificate is replaced just before its key, so a retry can succeed."""
 
     def tls_identity() -> Identity:
         raise BadUsage("key.pem: does not match cert.pem")

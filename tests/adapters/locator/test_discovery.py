@@ -1,4 +1,4 @@
-"""The library: a cluster by one call, a client of it, and a watch, with real etcd and ZooKeeper."""
+"""Tests of the library's `discover`, `connect` and `watch`, with real etcd and ZooKeeper."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
 
 
 class Masters:
-    """Mesos masters as ZooKeeper knows them."""
+    """The election znodes of Mesos masters in a real ZooKeeper."""
 
     def __init__(self) -> None:
         servers = real_zookeeper.shared(1)
@@ -56,7 +56,7 @@ class Masters:
         self._session = ZooKeeperSession(ZooKeeperUrl.parse(self.url))
 
     def enter(self, address: str) -> str:
-        """Another contender; returns its znode."""
+        """Register a master as a candidate, and return its znode."""
         host, port = address.split(":")
         info = json.dumps({"address": {"ip": host, "port": int(port)}}).encode()
         self._session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
@@ -81,8 +81,10 @@ def masters() -> Iterator[Masters]:
     made.close()
 
 
-def test_one_call_and_a_client(servers: list[Server], etcd: EtcdCluster) -> None:
-    """All voters, though the master knows one member only; the client outlives a member."""
+def test_discover_finds_all_voters_and_the_client_survives_losing_one(
+    servers: list[Server], etcd: EtcdCluster
+) -> None:
+    """The master lists only one member."""
     found = discovery.discover(master(servers, etcd).address, "c")
     assert sorted(found.client_urls) == sorted(m.client_url for m in etcd.members)
     assert sorted(voter.name for voter in found.voters) == ["m0", "m1", "m2"]
@@ -96,10 +98,9 @@ def test_one_call_and_a_client(servers: list[Server], etcd: EtcdCluster) -> None
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_client_for_one_of_etcds_users(
+def test_discovery_needs_no_login_and_the_client_works_with_a_password(
     version: str, servers: list[Server], tmp_path: Path
 ) -> None:
-    """The cluster is found by everybody; what is in it is for its users, who may watch it, too."""
     with etcd_cluster(version, 1, tmp_path / "etcd") as guarded:
         enable_users(version, guarded.members[0].client_url, "root:secret")
         found = discovery.discover(master(servers, guarded).address, "c")
@@ -112,8 +113,10 @@ def test_a_client_for_one_of_etcds_users(
             assert client.get("key")[0] == b"value"
 
 
-def test_answers_of_any_length(servers: list[Server], etcd: EtcdCluster) -> None:
-    """As etcd's own clients take them: many keys at once are more than gRPC allows by default."""
+def test_the_client_accepts_responses_above_the_default_grpc_limit(
+    servers: list[Server], etcd: EtcdCluster
+) -> None:
+    """etcd's own clients accept them too."""
     with discovery.connect(discovery.discover(master(servers, etcd).address, "c")) as client:
         for number in range(5):
             client.put(f"many/{number}", "x" * MEBIBYTE)
@@ -129,10 +132,9 @@ def _reads(client: object) -> bool:
     return True
 
 
-def test_by_zookeeper_and_through_a_failover(
+def test_discovery_through_zookeeper_follows_a_master_failover(
     servers: list[Server], masters: Masters, etcd: EtcdCluster
 ) -> None:
-    """The leading master is found, and the next one when it is gone."""
     first, second = master(servers, etcd), master(servers, etcd)
     leading = masters.enter(first.address)
     masters.enter(second.address)
@@ -144,10 +146,9 @@ def test_by_zookeeper_and_through_a_failover(
         until(lambda: _asked_again(found, second), "the other master is asked")
 
 
-def test_a_mesos_and_a_zookeeper_with_tls(
+def test_mesos_and_zookeeper_are_each_reached_with_their_own_tls_files(
     servers: list[Server], masters: Masters, etcd: EtcdCluster, tmp_path: Path
 ) -> None:
-    """Each is asked by the files that are for it; a master may be given by its address, too."""
     plain = real_zookeeper.shared(1).servers[0].address
     (tmp_path / "zk").mkdir()
     with (
@@ -167,10 +168,10 @@ def test_a_mesos_and_a_zookeeper_with_tls(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_by_a_certificate_that_is_for_a_user(
+def test_a_user_certificate_works_without_a_password(
     servers: list[Server], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str
 ) -> None:
-    """Found and spoken to without a password, once etcd has users as before."""
+    """Discovery works both before and after authentication is enabled."""
     monkeypatch.chdir(tmp_path)
     ctl.run(["ca", "init"], {})
     ctl.run(["client-cert", "m", f"-serves=127.0.0.1,{members_name('etcd-c')}"], {})
@@ -230,14 +231,14 @@ def _files(system: str, front: TlsFront) -> dict[str, str]:
 def test_the_url_of_a_scheduler_need_not_be_in_a_list(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """Its letters would be taken for hosts."""
+    """The characters of a string must not be treated as a list of hosts."""
     url = f"http://{scheduler(servers, etcd).address}"
     found = discovery.discover(master(servers).address, "c", admin_urls=url)
     assert found.cluster_id == id_of(etcd)
 
 
-def test_an_empty_text_has_no_url_of_a_scheduler(servers: list[Server]) -> None:
-    """As of a variable that is not set."""
+def test_an_empty_admin_urls_string_means_no_urls(servers: list[Server]) -> None:
+    """It may come from an unset environment variable."""
     with pytest.raises(discovery.NotFound) as missing:
         discovery.discover(master(servers).address, "c", wait_seconds=0.1, admin_urls="")
     assert "URL" not in str(missing.value)
@@ -248,10 +249,9 @@ def _asked_again(found: discovery.Discovery, master: Server) -> bool:
     return bool(master.asked)
 
 
-def test_a_watch_tells_what_changes_and_ends(
+def test_a_watch_yields_once_per_change_and_stops_when_closed(
     servers: list[Server], etcd: EtcdCluster, tmp_path: Path
 ) -> None:
-    """Once for each change, not for each look."""
     token = "--initial-cluster-token=another"
     seen: list[discovery.Cluster] = []
     with etcd_cluster(VERSIONS[-1], 1, tmp_path / "another", token) as another:
@@ -274,28 +274,24 @@ def test_a_watch_tells_what_changes_and_ends(
         assert seen[1].client_urls == (url_of(another),)
 
 
-def test_the_first_of_a_watch(servers: list[Server], etcd: EtcdCluster) -> None:
-    """A generator: who asks no more has closed it."""
+def test_a_watch_first_yields_the_current_cluster(servers: list[Server], etcd: EtcdCluster) -> None:
     changes = discovery.watch(master(servers, etcd).address, "c")
     assert next(changes).cluster_id == id_of(etcd)
     changes.close()
 
 
-def test_no_cluster_is_told_in_time(servers: list[Server]) -> None:
-    """With what is missing."""
+def test_discover_times_out_and_says_what_is_missing(servers: list[Server]) -> None:
     with pytest.raises(discovery.NotFound, match="has no running member yet"):
         discovery.discover(master(servers).address, "c", wait_seconds=0.1)
 
 
-def test_what_is_no_master() -> None:
-    """Refused at once."""
+def test_a_malformed_master_url_is_rejected_at_once() -> None:
     for master_ in ("ftp://h:5050", "zk://h", "h:x"):
         with pytest.raises(BadUsage):
             discovery.Discovery(master_)
 
 
-def test_no_client_without_an_address() -> None:
-    """A host name that nobody knows."""
+def test_connect_fails_if_no_host_name_resolves() -> None:
     nowhere = discovery.Cluster(
         cluster_id="1",
         voters=(
@@ -308,8 +304,8 @@ def test_no_client_without_an_address() -> None:
         discovery.connect(nowhere)
 
 
-def test_what_is_refused_leaves_no_session(tmp_path: Path) -> None:
-    """Nobody could close it, and ZooKeeper lets a host have 60."""
+def test_a_rejected_argument_leaks_no_zookeeper_session(tmp_path: Path) -> None:
+    """The caller could not close it, and ZooKeeper allows only 60 connections per host."""
     before = threading.enumerate()
     with pytest.raises(BadUsage, match=r"none\.pem"):
         discovery.discover(

@@ -1,4 +1,4 @@
-"""A scripted master, a scheduler pointed at it, and what the scheduler posted."""
+"""Fixtures for a scripted master, scheduler adapters, and the events that they post."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FRAMEWORK = FrameworkDescription(
 
 
 class Posted:
-    """Takes events as the runtime would, and lets a test wait for them."""
+    """Collects posted events in place of the runtime, and lets a test wait for them."""
 
     def __init__(self) -> None:
         self.all: list[Event] = []
@@ -39,7 +39,7 @@ class Posted:
         self._queue.put(event)
 
     def next(self, kind: type[E], seconds: float = 60.0) -> E:
-        """The next event, which must be of this kind."""
+        """Wait for the next event, assert that it is a `kind`, and return it."""
         try:
             event = self._queue.get(timeout=seconds)
         except queue.Empty:
@@ -48,17 +48,17 @@ class Posted:
         return event
 
     def nothing_more(self, seconds: float = 0.2) -> None:
-        """Fails if another event comes within `seconds`."""
+        """Fail if another event arrives within `seconds`."""
         with pytest.raises(queue.Empty):
             raise AssertionError(f"unexpected {self._queue.get(timeout=seconds)}")
 
 
 class Schedulers:
-    """Makes schedulers and closes them at the end of the test."""
+    """A factory of scheduler adapters that closes them at the end of the test."""
 
     def __init__(self, posted: Posted) -> None:
         self._posted = posted
-        self._made: list[MesosScheduler] = []
+        self._schedulers: list[MesosScheduler] = []
 
     def __call__(
         self,
@@ -75,11 +75,11 @@ class Schedulers:
             credentials=credentials,
             limits=limits,
         )
-        self._made.append(scheduler)
+        self._schedulers.append(scheduler)
         return scheduler
 
     def close(self) -> None:
-        for scheduler in self._made:
+        for scheduler in self._schedulers:
             scheduler.close()
 
 
@@ -98,14 +98,14 @@ def master() -> Iterator[ScriptedMaster]:
 @pytest.fixture
 def schedulers(posted: Posted, master: ScriptedMaster) -> Iterator[Schedulers]:
     # Depends on the master so that schedulers close first, as their connections hold it up.
-    made = Schedulers(posted)
-    yield made
-    made.close()
+    factory = Schedulers(posted)
+    yield factory
+    factory.close()
 
 
 @pytest.fixture
 def subscribed(master: ScriptedMaster, schedulers: Schedulers, posted: Posted) -> MesosScheduler:
-    """A scheduler whose subscription is up at a master that takes every call."""
+    """Return a scheduler that is subscribed to a master that accepts every call."""
     scheduler = schedulers(master.address, limits=Limits(call_seconds=30.0))
     scheduler.submit(Subscribe(framework_id=""))
     posted.next(Subscribed)
@@ -117,6 +117,6 @@ def _no_thread_left() -> Iterator[None]:
     before = set(threading.enumerate())
     yield
     deadline = time.monotonic() + 60
-    while left := [t for t in threading.enumerate() if t not in before and t.is_alive()]:
-        assert time.monotonic() < deadline, f"threads left: {left}"
-        left[0].join(0.1)
+    while leaked := [t for t in threading.enumerate() if t not in before and t.is_alive()]:
+        assert time.monotonic() < deadline, f"threads left: {leaked}"
+        leaked[0].join(0.1)

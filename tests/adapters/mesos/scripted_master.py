@@ -1,6 +1,6 @@
-"""A Mesos master over raw sockets that misbehaves exactly as a test tells it to.
+"""A fake Mesos master on raw sockets, which a test can script to misbehave.
 
-It reads requests properly, keeps them, and leaves every byte of the answer to the test's script.
+It parses and records the requests.  The test's script writes every byte of the response.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ FRAMEWORK_ID = "f-0001"
 
 @frozen(kw_only=True)
 class Received:
-    """A request as it came in."""
+    """An HTTP request that the master received."""
 
     method: str
     path: str
@@ -40,7 +40,7 @@ class Received:
 
 
 class Peer:
-    """The server's side of one connection, in the hands of a script."""
+    """The server's side of one connection, through which a script responds."""
 
     def __init__(self, connection: socket.socket, request: Received, stopping: threading.Event):
         self._connection = connection
@@ -48,7 +48,7 @@ class Peer:
         self.request = request
 
     def send(self, data: bytes) -> None:
-        """Send, as far as the other side still listens."""
+        """Send `data`, and ignore the error if the client has disconnected."""
         with contextlib.suppress(OSError):
             self._connection.sendall(data)
 
@@ -125,7 +125,7 @@ def offer(number: int, **more: object) -> dict[str, Any]:
 
 
 def subscribe_and_hold(peer: Peer) -> None:
-    """A well-behaved subscription that brings nothing."""
+    """Accept the subscription, then keep it open without sending more events."""
     peer.subscribed()
     peer.hold()
 
@@ -153,20 +153,20 @@ class ScriptedMaster:
         return f"127.0.0.1:{self._listener.getsockname()[1]}"
 
     def types(self) -> list[str]:
-        """The types of the calls received so far; the method for requests without a body."""
+        """Return the type of each call so far, or the HTTP method if it has no body."""
         with self._changed:
             return [request.type for request in self.requests]
 
     def wait_for(self, kind: str, count: int = 1) -> Received:
-        """The `count`-th request of that type."""
+        """Wait for the `count`-th request of type `kind`, and return it."""
 
-        def found() -> list[Received]:
+        def matches() -> list[Received]:
             return [request for request in self.requests if request.type == kind][count - 1 :]
 
         with self._changed:
-            if not self._changed.wait_for(found, timeout=60):
+            if not self._changed.wait_for(matches, timeout=60):
                 raise AssertionError(f"no {kind} came, only {[r.type for r in self.requests]}")
-            return found()[0]
+            return matches()[0]
 
     def close(self) -> None:
         self._stopping.set()

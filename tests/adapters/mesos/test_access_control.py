@@ -1,4 +1,4 @@
-"""What the ACLs of a real master make of a scheduler's calls and questions."""
+"""Tests of how a real master's ACLs affect the scheduler's calls and reads."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ DOWN = {
 
 @pytest.fixture
 def master(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
-    """The address of one with those ACLs, and one agent."""
+    """Start a master with the given ACLs and one agent, and yield its address."""
     with mesos(tmp_path, agents=1, master={"acls": json.dumps(request.param)}) as real:
         yield real.master.address
 
@@ -60,11 +60,10 @@ def master(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
     indirect=["master"],
     ids=["reserve", "create"],
 )
-def test_what_is_refused(
+def test_a_denied_reserve_or_create_fails_the_task_with_the_masters_reason(
     master: str, schedulers: Schedulers, posted: Posted, refused: str, permission: str
 ) -> None:
-    """A task for which nothing may be reserved or made ends with the master's reason, and not as if
-    its agent were too small."""
+    """The message must not suggest that the agent is too small."""
     scheduler = schedulers(master, framework=evolve(FRAMEWORK, roles=(ROLE,)))
     scheduler.submit(Subscribe(framework_id=""))
     claim = Claim(framework_id=heard(posted, Subscribed).framework_id, cluster="c", member="etcd-1")
@@ -83,8 +82,10 @@ def test_what_is_refused(
 
 
 @pytest.mark.parametrize("master", [HIDES], indirect=True, ids=["hides"])
-def test_what_is_hidden(master: str, schedulers: Schedulers, posted: Posted) -> None:
-    """The state lacks every framework, the scheduler's own, too; maintenance is there."""
+def test_an_acl_that_hides_frameworks_leaves_maintenance_readable(
+    master: str, schedulers: Schedulers, posted: Posted
+) -> None:
+    """Even the scheduler's own framework is hidden."""
     schedulers(master).submit(Subscribe(framework_id=""))
     heard(posted, Subscribed)
     reader = MasterStateReader(
@@ -100,7 +101,7 @@ def test_what_is_hidden(master: str, schedulers: Schedulers, posted: Posted) -> 
 
 
 def heard(posted: Posted, kind: type[E]) -> E:
-    """The next event of that kind; others are none of this test's business."""
+    """Return the next event of type `kind`, and skip all others."""
     while not isinstance(event := posted.next(Event), kind):
         pass
     return event

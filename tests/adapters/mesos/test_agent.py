@@ -1,4 +1,4 @@
-"""The port to the agent: what it makes of an agent's answers, and of an agent that misbehaves."""
+"""Tests of the executor's adapter for the Mesos agent, against a scripted agent."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ NOTHING = Subscribe(tasks=(), updates=())
 
 
 class Posted:
-    """Takes events as the runtime would."""
+    """Collects posted events in place of the runtime."""
 
     def __init__(self) -> None:
         self.queue: queue.Queue[Event] = queue.Queue()
@@ -50,7 +50,7 @@ class Posted:
         return event
 
     def exit_after_signal(self) -> ev.EtcdExited:
-        """Two threads post the signal's result and the exit, so either may come first."""
+        """Return the exit event, which may arrive before or after the signal's result."""
         events = {type(event): event for event in (self.next(Event), self.next(Event))}
         assert events.keys() == {ev.CommandDone, ev.EtcdExited}
         return events[ev.EtcdExited]
@@ -79,10 +79,9 @@ def port(agent: ScriptedAgent, posted: Posted) -> Iterator[MesosExecutor]:
     port.close()
 
 
-def test_an_event_for_everything_the_agent_says(
+def test_the_agents_events_are_posted_in_order(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
-    """Each callback is one event, in the order they came."""
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
     agent.launch("etcd-1-1", b"data")
@@ -111,7 +110,7 @@ def test_an_event_for_everything_the_agent_says(
         (500, "", ev.CommandUnknown),
     ],
 )
-def test_which_updates_are_refused_for_good(
+def test_only_status_400_refuses_an_update_permanently(
     agent: ScriptedAgent,
     posted: Posted,
     port: MesosExecutor,
@@ -119,7 +118,7 @@ def test_which_updates_are_refused_for_good(
     text: str,
     outcome: type[Event],
 ) -> None:
-    """Those the agent finds fault with; the other answers say something of us or of the moment."""
+    """The other statuses concern the executor or the agent's state, not the update."""
     agent.refuses_updates = (status, text)
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
@@ -129,10 +128,10 @@ def test_which_updates_are_refused_for_good(
     assert ended.reason == f"the agent answered {status}: {text}".removesuffix(": ")
 
 
-def test_every_call_proves_who_sends_it(
+def test_every_call_carries_the_authentication_token(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An agent that demands it hands its executors a token."""
+    """An agent that requires authentication gives its executors a token."""
     agent.token = "eyJhbGciOiJIUzI1NiJ9.e30.c2lnbmF0dXJl"
     port.submit(NOTHING)
     assert "answered 401" in posted.next(ev.Disconnected).reason
@@ -145,10 +144,9 @@ def test_every_call_proves_who_sends_it(
     assert {type(posted.next(Event)) for _ in range(2)} == {ev.CommandDone, ev.UpdateAcknowledged}
 
 
-def test_an_update_as_the_agent_gets_it(
+def test_an_update_reaches_the_agent_intact_and_is_acknowledged(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
-    """All of it, the same each time it is sent, and acknowledged by its uuid."""
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
     port.submit(SendUpdate(update=UPDATE))
@@ -162,10 +160,10 @@ def test_an_update_as_the_agent_gets_it(
     assert json.loads(base64.b64decode(first["data"])) == {"pid": "1"}
 
 
-def test_what_was_not_acknowledged_is_named_unchanged(
+def test_resubscribing_resends_unacknowledged_updates_unchanged(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
-    """Down to the timestamp: the agent stored it the first time, perhaps."""
+    """Even the timestamp is the same, because the agent may have stored the first copy."""
     agent.acknowledges = False
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
@@ -193,13 +191,13 @@ def test_what_was_not_acknowledged_is_named_unchanged(
         ),
     ],
 )
-def test_the_end_of_a_subscription_is_told_once(
+def test_a_lost_subscription_is_reported_once_and_not_renewed(
     agent: ScriptedAgent,
     posted: Posted,
     port: MesosExecutor,
     break_it: Callable[[ScriptedAgent], None],
 ) -> None:
-    """And nothing is done about it here: whether to subscribe again is the core's."""
+    """The core decides whether to subscribe again."""
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
     agent.next_subscription()
@@ -215,10 +213,9 @@ def test_the_end_of_a_subscription_is_told_once(
     ("status", "text"),
     [(503, "Agent has not finished recovery"), (400, "Framework cannot be found"), (404, "")],
 )
-def test_a_refusal_is_an_end_with_its_reason(
+def test_a_refused_subscription_posts_disconnected_with_the_reason(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, status: int, text: str
 ) -> None:
-    """No exception, no interrupted main thread, no attempt of its own to try again."""
     agent.refuses = (status, text)
     port.submit(NOTHING)
     disconnected = posted.next(ev.Disconnected)
@@ -239,10 +236,9 @@ def test_a_refusal_is_an_end_with_its_reason(
         b'{"type": "MESSAGE", "message": {"data": 1}}',
     ],
 )
-def test_an_event_without_sense_is_skipped(
+def test_a_malformed_event_is_skipped(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, record: bytes
 ) -> None:
-    """The next one is heard."""
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
     agent.send_bytes(record)
@@ -250,7 +246,7 @@ def test_an_event_without_sense_is_skipped(
     assert posted.next(ev.KillAsked).task_id == "etcd-1-1"
 
 
-def test_data_that_is_no_base64_is_handed_on(
+def test_task_data_that_is_not_base64_is_passed_on_unchanged(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
     """The core fails such a task, which it could not if the event were dropped."""
@@ -262,7 +258,6 @@ def test_data_that_is_no_base64_is_handed_on(
 
 
 def test_closing_leaves_no_thread(agent: ScriptedAgent, posted: Posted) -> None:
-    """Neither the one that listens nor the one that calls."""
     port = MesosExecutor(posted)
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
@@ -273,7 +268,7 @@ def test_closing_leaves_no_thread(agent: ScriptedAgent, posted: Posted) -> None:
 
 
 def test_importing_leaves_sigint_alone() -> None:
-    """pymesos takes it at its import; whatever was in its place is put back."""
+    """pymesos installs a handler on import, and the adapter restores the previous one."""
     program = (
         "import signal\n"
         "before = signal.getsignal(signal.SIGINT)\n"

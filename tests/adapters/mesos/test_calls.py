@@ -1,4 +1,4 @@
-"""Every call goes out as Mesos wants it and ends in one of three outcomes."""
+"""Every call is sent in Mesos' format, and its outcome is done, failed or unknown."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ CALLS: list[tuple[Command, str, dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("command", "kind", "body"), CALLS)
-def test_a_call_as_mesos_wants_it(
+def test_each_command_is_sent_as_its_mesos_v1_api_call(
     subscribed: MesosScheduler,
     master: ScriptedMaster,
     posted: Posted,
@@ -160,7 +160,6 @@ def test_a_call_as_mesos_wants_it(
     kind: str,
     body: dict[str, Any],
 ) -> None:
-    """The body of each command's call, compared with Mesos' v1 API; taken, it is done."""
     subscribed.submit(command)
     assert posted.next(CommandDone).command == command
     expected = {"type": kind, "framework_id": {"value": FRAMEWORK_ID}, **body}
@@ -168,8 +167,7 @@ def test_a_call_as_mesos_wants_it(
     posted.nothing_more(0.05)
 
 
-def test_every_command_is_carried_out_by_somebody() -> None:
-    """The table above holds each class the port claims, Subscribe apart."""
+def test_the_calls_table_covers_every_command_except_subscribe() -> None:
     assert {type(c) for c, _, _ in CALLS} | {Subscribe} == set(MesosScheduler.carries_out)
 
 
@@ -183,7 +181,7 @@ def test_an_update_without_uuid_needs_no_acknowledgement(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_a_launch_of_nothing_fails(
+def test_a_launch_without_tasks_fails(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
     """pymesos would turn it into a DECLINE."""
@@ -210,7 +208,7 @@ def test_a_command_of_another_port_fails(subscribed: MesosScheduler, posted: Pos
         ("504 Gateway Timeout", b"", CommandUnknown, "504"),
     ],
 )
-def test_a_call_that_is_not_accepted(
+def test_an_error_status_makes_the_call_failed_or_unknown(
     subscribed: MesosScheduler,
     master: ScriptedMaster,
     posted: Posted,
@@ -219,7 +217,7 @@ def test_a_call_that_is_not_accepted(
     outcome: type[CommandFailed | CommandUnknown],
     said: str,
 ) -> None:
-    """Refused is failed; an error that may come after the deed is unknown."""
+    """A refusal is a failure.  An error that may follow the call's effect is unknown."""
     master.on_call = lambda peer: peer.answer(status, body)
     subscribed.submit(Revive())
     assert said in posted.next(outcome).reason
@@ -232,19 +230,18 @@ def test_a_call_that_is_not_accepted(
     "answer",
     [b"", b"HTTP/1.1 20", b"garbage\r\n\r\n", b"HTTP/1.1 100 Continue\r\n\r\n", b"\x00" * 100_000],
 )
-def test_cut_after_the_request(
+def test_a_truncated_or_garbled_response_makes_the_outcome_unknown(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted, answer: bytes
 ) -> None:
-    """The master had the call, and nobody can tell what it did with it."""
+    """The master received the call, and may have carried it out."""
     master.on_call = lambda peer: peer.send(answer)
     subscribed.submit(Revive())
     assert "no answer from" in posted.next(CommandUnknown).reason
 
 
-def test_an_answer_whose_body_is_cut_is_still_an_answer(
+def test_the_status_of_a_response_counts_even_if_its_body_is_truncated(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """The status is what counts."""
     master.on_call = lambda peer: peer.send(b"HTTP/1.1 202 Accepted\r\nContent-Length: 9\r\n\r\nx")
     subscribed.submit(Revive())
     posted.next(CommandDone)
@@ -253,10 +250,10 @@ def test_an_answer_whose_body_is_cut_is_still_an_answer(
     assert posted.next(CommandFailed).reason == "the master answered 400: bad"
 
 
-def test_an_answer_that_never_comes(
+def test_a_call_that_times_out_has_an_unknown_outcome(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Unknown after the time-out, also when bytes keep trickling in."""
+    """The timeout applies even while bytes keep trickling in."""
 
     def trickle(peer: Peer) -> None:
         peer.send(b"HTTP/1.1 202 Accepted\r\n")
@@ -276,7 +273,7 @@ def test_an_answer_that_never_comes(
 def test_calls_behind_a_slow_one_expire_unsent(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Each command ends within twice the call's time-out, however many wait: unsent is failed."""
+    """Each command finishes within twice the call timeout, however long the queue is."""
     master.on_call = Peer.hold
     scheduler = schedulers(master.address, limits=QUICK)
     scheduler.submit(Subscribe(framework_id=""))
@@ -289,10 +286,9 @@ def test_calls_behind_a_slow_one_expire_unsent(
     assert len(master.types()) < 5
 
 
-def test_a_master_that_is_gone(
+def test_a_refused_connection_makes_the_call_fail_for_certain(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """A refused connection is certain failure, not unknown."""
     address = master.address
     master._listener.shutdown(2)
     master._listener.close()
@@ -312,7 +308,6 @@ def test_calls_without_a_subscription_fail(schedulers: Schedulers, posted: Poste
 def test_calls_go_out_in_the_order_of_submission(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """One at a time, each answered before the next leaves."""
     commands = [command for command, _, _ in CALLS]
     for command in commands:
         subscribed.submit(command)
@@ -323,7 +318,7 @@ def test_calls_go_out_in_the_order_of_submission(
 def test_submitting_does_not_wait(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """`submit` returns while the master still sits on the call; events go on meanwhile."""
+    """`submit` returns before the master has responded."""
     answer = threading.Event()
 
     def script(peer: Peer) -> None:

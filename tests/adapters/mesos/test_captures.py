@@ -1,4 +1,4 @@
-"""What a real master sent, byte for byte, comes out as the events it meant."""
+"""Streams captured from a real master are decoded into the right events."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ CAPTURES = Path(__file__).parents[2] / "data" / "mesos-captures"
 def events_of(
     name: str, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> list[Event]:
+    """Replay the captured stream `name` to a scheduler, and return the posted events."""
     raw = (CAPTURES / name).read_bytes()
     master.on_subscribe = lambda peer: peer.send(raw)
     schedulers(master.address).submit(Subscribe(framework_id=""))
@@ -38,13 +39,13 @@ def events_of(
     return posted.all
 
 
-def test_a_life(
+def test_a_whole_framework_lifetime_is_decoded_without_skipping_an_event(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """The story of life.console.txt: offers, launches, kills, until another scheduler took over."""
+    """See life.console.txt: offers, launches and kills, until another scheduler takes over."""
     events = events_of("stream_life.raw", master, schedulers, posted)
     raw = (CAPTURES / "stream_life.raw").read_bytes()
     counts = Counter(type(event) for event in events)
@@ -60,7 +61,7 @@ def test_a_life(
     assert not [record for record in caplog.records if record.message.startswith("skipped")]
 
 
-def test_an_agent_that_dies_and_returns(
+def test_a_returning_agents_task_goes_from_unreachable_to_running(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """RESCIND when the connection breaks, UNREACHABLE and FAILURE later, RUNNING at its return."""
@@ -81,10 +82,9 @@ def test_an_agent_that_dies_and_returns(
         ("stream_sub_bad_role.raw", "not a valid role"),
     ],
 )
-def test_a_framework_that_is_refused(
+def test_a_refused_framework_posts_a_single_refusal(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, name: str, message: str
 ) -> None:
-    """One ERROR and the last chunk: one FrameworkRefused."""
     [event] = events_of(name, master, schedulers, posted)
     assert isinstance(event, FrameworkRefused)
     assert message in event.message

@@ -1,4 +1,4 @@
-"""Mesos with TLS as it is by default, and everybody here who speaks to it."""
+"""All TLS clients in this project can connect to Mesos with its default ciphers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ BY_DEFAULT = (
 
 @pytest.fixture
 def certificate(tmp_path) -> str:
-    """A file with that of a master, and its key."""
+    """Return the path of a file with a master's certificate and key."""
     key = rsa.generate_private_key(65537, 2048)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "master")])
     made = (
@@ -45,9 +45,11 @@ def certificate(tmp_path) -> str:
     return str(file)
 
 
-def test_everybody_has_a_cipher_in_common_with_mesos(certificate, monkeypatch) -> None:
-    """A Python built from python.org's sources offers none of its own accord: the scheduler and the
-    library with and without -mesos-ca-file, and an executor."""
+def test_every_tls_client_shares_a_cipher_with_mesos(certificate, monkeypatch) -> None:
+    """By default, a Python built from python.org's sources offers none of Mesos' ciphers.
+
+    This covers the scheduler and the library, with and without -mesos-ca-file, and the executor.
+    """
     monkeypatch.setenv("SSL_CERT_FILE", certificate)
     environment = {
         "MESOS_AGENT_ENDPOINT": "127.0.0.1:5051",

@@ -1,4 +1,4 @@
-"""What comes down the stream becomes one event each, and nothing that comes ends the process."""
+"""Events in the master's stream are translated, and no input crashes the process."""
 
 from __future__ import annotations
 
@@ -67,10 +67,9 @@ def subscribe_to(
     posted.next(Subscribed)
 
 
-def test_each_event_becomes_ours(
+def test_each_mesos_event_except_heartbeats_posts_one_event(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """One posted event for each event of Mesos; heartbeats become none."""
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
     message = {
         "agent_id": agent,
@@ -107,10 +106,10 @@ def test_each_event_becomes_ours(
     posted.nothing_more()
 
 
-def test_what_goes_on_for_ever_is_not_kept(
+def test_oversized_messages_are_truncated_and_oversized_data_is_dropped(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Texts are cut; what was to be decoded, and would be no use then, is left out."""
+    """Truncated data could not be decoded."""
     long = base64.b64encode(bytes(1_000_000)).decode()
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
     message = {"agent_id": agent, "executor_id": executor, "data": long}
@@ -127,10 +126,10 @@ def test_what_goes_on_for_ever_is_not_kept(
     assert len(posted.next(FrameworkRefused).message) == 2000
 
 
-def test_what_became_of_an_operation_is_acknowledged(
+def test_an_operation_status_update_is_acknowledged(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Or Mesos would tell it again for ever, and never call the agent drained."""
+    """Otherwise Mesos would resend it forever, and never report the agent as drained."""
     about = {"operation_id": {"value": "reserve-t-1"}, "agent_id": {"value": "agent-1"}}
     status = {**about, "state": "OPERATION_FINISHED", "uuid": {"value": STATUS["uuid"]}}
     event = {"type": "UPDATE_OPERATION_STATUS", "update_operation_status": {"status": status}}
@@ -172,24 +171,23 @@ def test_what_became_of_an_operation_is_acknowledged(
         subscribed_event(),
     ],
 )
-def test_an_event_that_makes_no_sense_is_logged_and_skipped(
+def test_a_malformed_event_is_logged_and_skipped(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
     event: object,
 ) -> None:
-    """The next event arrives as if nothing had been; the log names the type."""
     subscribe_to(master, schedulers, posted, event, LAST)
     assert posted.next(OffersReceived).offers[0].id == "o-99"
     skipped = [record for record in caplog.records if record.message.startswith("skipped")]
     assert skipped, caplog.records
 
 
-def test_a_record_that_is_no_json_is_skipped(
+def test_a_record_that_is_not_json_is_skipped(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Its frame is sound, so the stream goes on; an empty record and deep nesting too."""
+    """Its framing is valid, so the stream continues."""
 
     def script(peer: Peer) -> None:
         peer.subscribed()
@@ -204,11 +202,10 @@ def test_a_record_that_is_no_json_is_skipped(
     posted.next(OffersReceived)
 
 
-def test_words_need_not_be_text(
+def test_offers_and_updates_with_invalid_utf8_are_still_posted(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Offers and updates count whatever others wrote into them; an agent whose resources could not
-    be handed back as they came offers nothing."""
+    """An offer counts as empty if its resources could not be sent back unchanged."""
     city = {"name": "city", "type": "TEXT", "text": {"value": "M\xfcnchen"}}
     reserved = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1.0}, "role": "\xfc"}
     events = [
@@ -238,7 +235,7 @@ def test_words_need_not_be_text(
 def test_one_bad_offer_does_not_spoil_the_others(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """It is skipped; an OFFERS of bad ones only is not posted."""
+    """The bad offer is skipped.  An OFFERS event with only bad offers is not posted."""
     bad: list[Any] = [{}, 7, offer(5, resources=[{}]), offer(6, attributes=[{"type": "SCALAR"}])]
     subscribe_to(
         master,
@@ -277,10 +274,9 @@ def test_updates_are_acknowledged_only_when_asked(
     }
 
 
-def test_inverse_offers_are_told(
+def test_inverse_offers_and_their_rescinding_are_posted(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """With the agent and the window; and that one is void."""
     window = {"start": {"nanoseconds": 5 * 10**9}, "duration": {"nanoseconds": 10**9}}
     offer = {"id": {"value": "io-1"}, "agent_id": {"value": "S1"}, "unavailability": window}
     subscribe_to(
@@ -313,10 +309,9 @@ def test_unreadable_inverse_offers_are_declined_at_once(
     posted.nothing_more()
 
 
-def test_error_on_an_established_subscription(
+def test_an_error_event_posts_a_refusal_and_ends_the_subscription(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """FrameworkRefused, then the one Disconnected, and nothing of what follows."""
     subscribe_to(
         master,
         schedulers,
@@ -339,10 +334,9 @@ def test_error_on_an_established_subscription(
         (b"zz\r\n", "not an HTTP response"),
     ],
 )
-def test_the_end_of_a_stream(
+def test_the_end_of_the_stream_disconnects_once_and_later_calls_fail(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, last: bytes, said: str
 ) -> None:
-    """Cut between or in the middle of records: one Disconnected, and calls fail from then on."""
 
     def script(peer: Peer) -> None:
         peer.subscribed()
@@ -361,10 +355,9 @@ def test_the_end_of_a_stream(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_a_connection_that_is_reset(
+def test_a_connection_reset_posts_disconnected(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """RST instead of FIN."""
 
     def script(peer: Peer) -> None:
         peer.subscribed()
@@ -385,7 +378,7 @@ def test_the_scheduler_outlives_a_bad_master_and_subscribes_again(
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """After garbage the same scheduler serves the next Subscribe, and no error was its own."""
+    """The master's garbage is not logged as an error of the scheduler."""
     caplog.set_level(logging.DEBUG)
     scheduler = schedulers(master.address)
     master.on_subscribe = lambda peer: peer.send(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: x\r\n\r\n")

@@ -1,4 +1,4 @@
-"""What the user gave is refused in one line when it makes no sense."""
+"""Tests of master addresses and of the framework's description."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from etcdmesos.errors import BadUsage
     ],
 )
 def test_a_malformed_address_is_refused_in_one_line(text: str) -> None:
-    """BadUsage, which a daemon shows and exits with 2."""
+    """On BadUsage a daemon prints the message and exits with status 2."""
     with pytest.raises(BadUsage) as refused:
         FixedMaster(text)
     assert "\n" not in str(refused.value)
@@ -51,20 +51,19 @@ def test_the_port_has_a_default() -> None:
 @pytest.mark.parametrize(
     "location", ["//other:5050", "//other:5050/api", "https://other:5050", "http://other:5050"]
 )
-def test_a_redirect_leads_no_secret_into_the_clear(location: str) -> None:
-    """Who speaks HTTPS goes on so, whatever the master says."""
+def test_a_redirect_never_downgrades_https_to_http(location: str) -> None:
+    """That would send the secret in clear text."""
     assert str(MasterAddress.parse("https://a").redirect_target(location)) == "https://other:5050"
 
 
 @pytest.mark.parametrize("seconds", [-1.0, float("nan"), float("inf")])
-def test_a_failover_timeout_without_sense_is_refused(seconds: float) -> None:
-    """BadUsage, before the master sees it."""
+def test_a_negative_or_non_finite_failover_timeout_is_rejected(seconds: float) -> None:
     with pytest.raises(BadUsage):
         FrameworkDescription(name="f", user="root", failover_timeout_seconds=seconds)
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_other_regions_are_wanted_when_asked_for(aware: bool) -> None:
+def test_the_region_aware_capability_is_sent_only_if_configured(aware: bool) -> None:
     """Without REGION_AWARE the master offers no agent of another region than its own."""
     described = FrameworkDescription(
         name="f", user="root", failover_timeout_seconds=1.0, region_aware=aware

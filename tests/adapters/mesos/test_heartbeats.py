@@ -42,7 +42,7 @@ def test_missed_heartbeats_end_a_half_open_connection(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_bytes_that_complete_no_event_are_no_heartbeat(
+def test_an_incomplete_event_does_not_count_as_a_heartbeat(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """A broken length would swallow heartbeats for ever: only events count."""
@@ -65,7 +65,6 @@ def test_bytes_that_complete_no_event_are_no_heartbeat(
 def test_heartbeats_keep_the_subscription(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """As long as they come in time, nothing is disconnected."""
 
     def script(peer: Peer) -> None:
         peer.subscribed(heartbeat_seconds=0.6)
@@ -82,10 +81,10 @@ def test_heartbeats_keep_the_subscription(
 
 
 @pytest.mark.parametrize("interval", [0, -1, "soon", None, float("inf")])
-def test_a_heartbeat_interval_without_sense_is_not_believed(
+def test_an_invalid_heartbeat_interval_is_ignored(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, interval: object
 ) -> None:
-    """The default of 15 s stands in for it."""
+    """The default of 15 s is used instead."""
 
     def script(peer: Peer) -> None:
         peer.subscribed(interval)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""How the adapter behaves in the process it lives in: threads, signals, logs, secrets, TEARDOWN."""
+"""Tests of the adapter's side effects: threads, signals, logs, secrets and TEARDOWN."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def adapter_threads() -> list[str]:
 
 
 def test_importing_leaves_signals_and_log_handlers_alone() -> None:
-    """pymesos installs a SIGINT handler and a handler on stderr; both are taken back."""
+    """pymesos installs a SIGINT handler and a log handler, and the adapter removes both."""
     program = (
         "import signal, logging\n"
         "before = signal.getsignal(signal.SIGINT)\n"
@@ -54,7 +54,7 @@ def test_importing_leaves_signals_and_log_handlers_alone() -> None:
 
 
 def test_importing_keeps_a_handler_installed_before() -> None:
-    """Also when pymesos was imported by somebody else first."""
+    """This holds even if other code imported pymesos first."""
     program = (
         "import signal\n"
         "mine = lambda *_: None\n"
@@ -69,7 +69,7 @@ def test_importing_keeps_a_handler_installed_before() -> None:
 def test_all_threads_are_named_daemons_and_close_ends_them(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """Within seconds, with one Disconnected and without TEARDOWN."""
+    """Closing takes seconds at most, posts one Disconnected and sends no TEARDOWN."""
     assert sorted(adapter_threads()) == ["mesos-calls", "mesos-subscription"]
     assert all(t.daemon for t in threading.enumerate() if t.name.startswith("mesos-"))
     begin = time.monotonic()
@@ -85,7 +85,7 @@ def test_all_threads_are_named_daemons_and_close_ends_them(
 def test_closing_ends_every_command(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """The one under way is unknown, those that wait and those that come later have failed."""
+    """The call in progress has an unknown outcome.  Queued and later calls fail."""
     master.on_call = Peer.hold
     for _ in range(3):
         subscribed.submit(Revive())
@@ -102,10 +102,9 @@ def test_closing_ends_every_command(
 
 
 @pytest.mark.parametrize("script", [Peer.hold, lambda peer: peer.subscribed()])
-def test_closing_while_subscribing(
+def test_closing_while_subscribing_disconnects_once_and_leaves_no_thread(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, script: object
 ) -> None:
-    """Whatever the attempt is doing, it ends in Disconnected and no thread is left."""
     master.on_subscribe = script  # type: ignore[assignment]
     scheduler = schedulers(master.address)
     scheduler.submit(NEW)
@@ -115,8 +114,9 @@ def test_closing_while_subscribing(
     assert sum(isinstance(event, Disconnected) for event in posted.all) == 1
 
 
-def test_closing_at_once(schedulers: Schedulers, master: ScriptedMaster, posted: Posted) -> None:
-    """A Subscribe whose turn has not come ends too."""
+def test_closing_ends_a_subscribe_that_is_still_queued(
+    schedulers: Schedulers, master: ScriptedMaster, posted: Posted
+) -> None:
     scheduler = schedulers(master.address)
     scheduler.submit(NEW)
     scheduler.close()
@@ -124,10 +124,9 @@ def test_closing_at_once(schedulers: Schedulers, master: ScriptedMaster, posted:
     assert adapter_threads() == []
 
 
-def test_no_teardown_however_it_ends(
+def test_neither_an_exception_nor_stop_without_failover_sends_teardown(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Not on an exception on pymesos' thread, not on stop, not on a driver told failover=False."""
 
     class Broken(SubscriptionEvents):
         def processHeartBeat(self, driver: object) -> None:  # noqa: N802
@@ -156,7 +155,7 @@ def test_no_teardown_however_it_ends(
     assert adapter_threads() == []
 
 
-def test_an_error_of_the_adapters_own_interrupts_nobody(
+def test_an_internal_error_does_not_interrupt_the_main_thread(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """pymesos raises SIGINT in the main thread on any exception; here it is a Disconnected."""
@@ -184,7 +183,7 @@ def test_an_error_of_the_adapters_own_interrupts_nobody(
 def test_principal_and_secret_go_as_basic_authorization(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """With SUBSCRIBE, with calls, and with the reading of the state; UTF-8."""
+    """SUBSCRIBE, calls and state reads all carry the header, encoded as UTF-8."""
     credentials = Credentials(principal="etcd", secret=SECRET)
     scheduler = schedulers(master.address, credentials=credentials)
     scheduler.submit(NEW)
@@ -205,13 +204,12 @@ def test_principal_and_secret_go_as_basic_authorization(
     assert len(sent) == 3
 
 
-def test_the_secret_shows_nowhere(
+def test_the_secret_appears_in_no_log_event_or_repr(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Not in a log, an event or a repr, whatever goes wrong."""
     caplog.set_level(logging.DEBUG)
     credentials = Credentials(principal="etcd", secret=SECRET)
     scheduler = schedulers(master.address, credentials=credentials, limits=Limits(call_seconds=0.2))
@@ -243,7 +241,7 @@ def test_log_messages_are_constant(
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """What varies is in the record's fields."""
+    """Variable parts go into the log record's fields."""
     caplog.set_level(logging.DEBUG)
     scheduler = schedulers(master.address)
     scheduler.submit(NEW)

@@ -58,18 +58,18 @@ def on_path(path: str, body: bytes) -> Script:
 
 
 @pytest.mark.parametrize("path", ["/state", "/master/state", "/state.json"])
-def test_the_path_of_the_masters_age(
+def test_the_reader_falls_back_to_older_state_paths_on_404(
     master: ScriptedMaster, posted: Posted, reader: Reader, path: str
 ) -> None:
-    """The newest first; a 404 leads to the next."""
     master.on_get = on_path(path, EMPTY)
     reader().submit(READ)
     assert posted.next(MasterStateRead).state.frameworks == ()
     assert paths(master)[-1] == path
 
 
-def test_a_recorded_state(master: ScriptedMaster, posted: Posted, reader: Reader) -> None:
-    """The answer of a real master, byte for byte."""
+def test_a_state_captured_from_a_real_master_is_parsed(
+    master: ScriptedMaster, posted: Posted, reader: Reader
+) -> None:
     raw = (CAPTURES / "get_state_running.txt").read_bytes().split(b"<<< RESPONSE\n", 1)[1]
     head, _, body = raw.replace(b"\r\n", b"\n").partition(b"\n\n")
     master.on_get = lambda peer: peer.send(head.replace(b"\n", b"\r\n") + b"\r\n\r\n" + body)
@@ -81,8 +81,9 @@ def test_a_recorded_state(master: ScriptedMaster, posted: Posted, reader: Reader
     assert framework.tasks
 
 
-def test_a_follower_redirects(master: ScriptedMaster, posted: Posted, reader: Reader) -> None:
-    """The leader's address is in the Location, as recorded."""
+def test_a_followers_redirect_to_the_leader_is_followed(
+    master: ScriptedMaster, posted: Posted, reader: Reader
+) -> None:
     follower = ScriptedMaster()
     location = f"Location: //{master.address}/master/state"
     follower.on_get = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
@@ -94,8 +95,9 @@ def test_a_follower_redirects(master: ScriptedMaster, posted: Posted, reader: Re
         follower.close()
 
 
-def test_redirects_in_a_circle(master: ScriptedMaster, posted: Posted, reader: Reader) -> None:
-    """After three it is over."""
+def test_a_redirect_loop_fails_after_three_redirects(
+    master: ScriptedMaster, posted: Posted, reader: Reader
+) -> None:
     location = f"Location: //{master.address}/master/state"
     master.on_get = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
     reader().submit(READ)
@@ -127,7 +129,7 @@ def test_redirects_in_a_circle(master: ScriptedMaster, posted: Posted, reader: R
 def test_a_failure_says_why(
     master: ScriptedMaster, posted: Posted, reader: Reader, script: Script, said: str
 ) -> None:
-    """Nothing is changed by reading, so it is never unknown."""
+    """A read changes nothing, so its outcome is never unknown."""
     master.on_get = script
     limit = 1000 if "larger" in said else 1_000_000
     reader(StateLimits(body_bytes=limit)).submit(READ)
@@ -135,8 +137,9 @@ def test_a_failure_says_why(
     posted.nothing_more(0.05)
 
 
-def test_a_master_that_says_nothing(master: ScriptedMaster, posted: Posted, reader: Reader) -> None:
-    """The time-out is for the whole reading, also when bytes keep trickling in."""
+def test_a_silent_or_trickling_master_times_out(
+    master: ScriptedMaster, posted: Posted, reader: Reader
+) -> None:
 
     def trickle(peer: Peer) -> None:
         peer.send(b"HTTP/1.1 200 OK\r\nContent-Length: 99999\r\n\r\n")
@@ -150,14 +153,14 @@ def test_a_master_that_says_nothing(master: ScriptedMaster, posted: Posted, read
         posted.next(CommandFailed)
 
 
-def test_a_master_that_is_not_there(posted: Posted, reader: Reader) -> None:
-    """Refused."""
+def test_a_refused_connection_fails_the_read(posted: Posted, reader: Reader) -> None:
     reader(address="127.0.0.1:1").submit(READ)
     assert "connection refused" in posted.next(CommandFailed).reason
 
 
-def test_closing_gives_up(master: ScriptedMaster, posted: Posted, reader: Reader) -> None:
-    """What is under way, what waits and what comes later all end in CommandFailed."""
+def test_closing_fails_running_queued_and_later_reads(
+    master: ScriptedMaster, posted: Posted, reader: Reader
+) -> None:
     master.on_get = Peer.hold
     state = reader()
     state.submit(READ)

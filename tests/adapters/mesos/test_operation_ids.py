@@ -1,4 +1,4 @@
-"""RESERVE and CREATE get ids only where the master would not drop them for that."""
+"""RESERVE and CREATE get IDs only if an ID would not make the master drop them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ WITHOUT_IDS = [None, None, None]
     ],
     ids=["capable", "not capable", "unknown"],
 )
-def test_ids_depend_on_the_agent(
+def test_operations_get_ids_only_if_the_agent_supports_feedback(
     master: ScriptedMaster,
     subscribed: MesosScheduler,
     posted: Posted,

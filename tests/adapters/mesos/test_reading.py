@@ -51,7 +51,7 @@ class _Collector:
 
 
 def _read_in_pieces(*pieces: bytes) -> list[object]:
-    """What an EventStream makes of `pieces`, each read before the next is sent."""
+    """Return the events that an EventStream decodes when it reads `pieces` one at a time."""
     collector = _Collector()
     with contextlib.ExitStack() as stack:
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
@@ -95,7 +95,7 @@ def _offers_of(megabytes: int) -> dict[str, Any]:
 def test_large_offers_arrive(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Of a large cluster all at once; that reading stays linear is looked at below."""
+    """A large cluster sends all its offers in one event."""
     event = _offers_of(8)
     record = json_text.encode(json.dumps(event).encode())
     assert len(record) > 7 * 1024 * 1024

@@ -1,4 +1,4 @@
-"""What is read of sandboxes, by agents that show them, refuse to, or are away."""
+"""Tests of reading sandbox files from agents that serve them, deny access or are disconnected."""
 
 from __future__ import annotations
 
@@ -37,20 +37,20 @@ NOTE = "at=2026-12-22T03:15:19.748Z level=INFO where=etcdmesos.executor msg=note
         ("tar: no room\n\x1b[31mcannot unpack\n", "tar: no room; \\x1b[31mcannot unpack"),
     ],
 )
-def test_last_words_are_those_of_the_program(stderr, words):
-    """Not Mesos' own, not twice, and never obeyed by a terminal."""
+def test_the_stderr_summary_drops_mesos_noise_and_repeats_and_is_escaped(stderr, words):
     assert summarize_stderr(stderr) == words
 
 
-def test_of_many_last_words_the_end_is_kept():
+def test_a_long_stderr_summary_keeps_its_end():
     assert re.fullmatch("….{590,}the end", summarize_stderr("x" * 10_000 + " the end"))
 
 
 @contextmanager
 def mesos(content: bytes, status: int = 200, agent: str = "agent-1", tls: Path | None = None):
-    """A master with one agent, at the same address, whose every file has this content.
+    """Yield a `Sandboxes` for a stub master and agent, where every file holds `content`.
 
-    With `tls`, a folder, both have a certificate for their host's name alone."""
+    If `tls` names a folder, both use a certificate that is valid only for their host name.
+    """
     port = 0
 
     class Answers(BaseHTTPRequestHandler):
@@ -105,14 +105,13 @@ def test_the_end_of_a_file_is_read():
     assert piece.end == len(content)
 
 
-def test_a_file_is_read_on_from_where_it_ended():
+def test_a_file_is_read_from_a_given_byte_offset():
     with mesos("é and more".encode()) as sandboxes:
         assert sandboxes.read("agent-1", "/x", 2) == FileChunk(text=" and more", end=11)
         assert sandboxes.read("agent-1", "/x", 11) == FileChunk(text="", end=11)
 
 
 def test_agents_with_certificates_for_their_names_are_asked_by_name(tmp_path):
-    """As masters are."""
     with mesos(b"a line", tls=tmp_path) as sandboxes:
         assert sandboxes.read("agent-1", "/x", 0).text == "a line"
 
@@ -126,7 +125,7 @@ def test_agents_with_certificates_for_their_names_are_asked_by_name(tmp_path):
         ("agent-2", 200, "agent agent-2 is not connected to the master"),
     ],
 )
-def test_why_nothing_is_read_stands_in_one_line(agent, status, why):
+def test_a_failed_read_gives_its_reason_in_one_line(agent, status, why):
     with mesos(b"", status) as sandboxes, pytest.raises(Unreadable, match=why) as refused:
         sandboxes.read(agent, "/x/stderr")
     assert "\n" not in str(refused.value)

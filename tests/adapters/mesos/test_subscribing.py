@@ -1,4 +1,4 @@
-"""One Subscribe is one attempt, and it ends in one event a person understands."""
+"""Each Subscribe makes one attempt, which results in one event with a clear reason."""
 
 from __future__ import annotations
 
@@ -87,8 +87,9 @@ def test_a_known_framework_subscribes_under_its_id_and_roles(
     assert (info["roles"], info["principal"], info["hostname"]) == (["db", "prod"], "etcd", "h")
 
 
-def test_nobody_listens(schedulers: Schedulers, posted: Posted) -> None:
-    """A refused connection is told with the address."""
+def test_a_refused_connection_is_reported_with_the_address(
+    schedulers: Schedulers, posted: Posted
+) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     schedulers(address).submit(NEW)
@@ -97,19 +98,18 @@ def test_nobody_listens(schedulers: Schedulers, posted: Posted) -> None:
     posted.nothing_more()
 
 
-def test_a_name_that_does_not_exist(schedulers: Schedulers, posted: Posted) -> None:
-    """A host name without an address ends the attempt, not the process."""
+def test_an_unresolvable_host_name_ends_the_attempt(schedulers: Schedulers, posted: Posted) -> None:
     schedulers("no-such-host.invalid").submit(NEW)
     assert "could not connect to no-such-host.invalid:5050" in posted.next(Disconnected, 60).reason
 
 
-def test_one_of_several_masters_is_gone(
+def test_the_next_address_of_a_host_name_is_tried_if_the_first_is_down(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A name may stand for all masters, and the first of its addresses for a dead one."""
+    """One name may resolve to all masters."""
     port = master.address.partition(":")[2]
     with name_servers(monkeypatch, masters=["127.0.0.9", "127.0.0.1"]):
         schedulers(f"masters:{port}").submit(NEW)
@@ -144,7 +144,7 @@ def test_calls_are_made_while_name_servers_are_silent(
         ("302 Found", b"", "answered 302"),
     ],
 )
-def test_an_answer_that_is_no_stream(
+def test_an_error_response_is_reported_in_one_line_and_not_retried(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
@@ -152,7 +152,6 @@ def test_an_answer_that_is_no_stream(
     body: bytes,
     said: str,
 ) -> None:
-    """Status and text are in the reason, once, and nothing is tried again."""
     master.on_subscribe = lambda peer: peer.answer(status, body)
     schedulers(master.address).submit(NEW)
     disconnected = posted.next(Disconnected)
@@ -169,7 +168,7 @@ def test_an_answer_that_is_no_stream(
 def test_a_master_with_https_is_recognised(
     tmp_path: Path, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """It hangs up on whoever speaks HTTP, and the reason names the flag."""
+    """Such a master closes plain HTTP connections.  The reason names the flag to change."""
     with tls_front(master.address, tmp_path) as front:
         schedulers(front.address).submit(NEW)
         assert f"-master=https://{front.address}" in posted.next(Disconnected).reason
@@ -186,10 +185,9 @@ def test_an_untrusted_certificate_names_the_flag(
         assert "set -mesos-ca-file" in posted.next(Disconnected).reason
 
 
-def test_a_refusal_whose_body_never_ends(
+def test_a_refusal_with_an_unfinished_body_is_reported_at_the_timeout(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """What has come of the text by the time-out is told."""
 
     def script(peer: Peer) -> None:
         peer.send(b"HTTP/1.1 503 No\r\nContent-Length: 100\r\n\r\nrecovering")
@@ -200,18 +198,19 @@ def test_a_refusal_whose_body_never_ends(
     assert "answered 503: recovering" in posted.next(Disconnected).reason
 
 
-def test_200_without_chunks(master: ScriptedMaster, schedulers: Schedulers, posted: Posted) -> None:
-    """A web page on that port is not taken for a master."""
+def test_a_plain_web_page_is_not_mistaken_for_an_event_stream(
+    master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+) -> None:
     master.on_subscribe = lambda peer: peer.answer("200 OK", b"<h1>It works</h1>")
     schedulers(master.address).submit(NEW)
     reason = posted.next(Disconnected).reason
     assert "answered 200, but not as an event stream: <h1>It works</h1>" in reason
 
 
-def test_200_without_a_stream_id(
+def test_a_stream_without_a_stream_id_ends_the_attempt(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Without a Mesos-Stream-Id no call could be fenced, so it is no subscription."""
+    """Without a Mesos-Stream-Id, calls could not be fenced."""
 
     def script(peer: Peer) -> None:
         peer.begin_stream("X-Nothing: 1")
@@ -231,10 +230,9 @@ def test_200_without_a_stream_id(
         (b"HTTP/1.1 200 OK\r\nTransfer-", "closed the connection"),
     ],
 )
-def test_garbage_instead_of_http(
+def test_a_response_that_is_not_http_disconnects_once(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, garbage: bytes, said: str
 ) -> None:
-    """Whatever comes back ends in one Disconnected."""
     master.on_subscribe = lambda peer: peer.send(garbage)
     schedulers(master.address).submit(NEW)
     assert said in posted.next(Disconnected).reason
@@ -244,11 +242,10 @@ def test_garbage_instead_of_http(
 @pytest.mark.parametrize(
     "garbage", [b"hello\n{}", b"-5\n{}", b"9" * 40, b"\n\n", b"4398046511104\n{"]
 )
-def test_garbage_instead_of_recordio(
+def test_a_malformed_or_huge_recordio_frame_ends_the_stream(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, garbage: bytes
 ) -> None:
-    """A broken frame ends the stream, as nobody can find the next one; so does a record that would
-    take all memory."""
+    """The next frame cannot be found after a malformed one.  A huge one would exhaust memory."""
 
     def script(peer: Peer) -> None:
         peer.begin_stream()
@@ -260,7 +257,7 @@ def test_garbage_instead_of_recordio(
     assert "sent no event stream" in posted.next(Disconnected).reason
 
 
-def test_a_master_that_accepts_and_says_nothing(
+def test_a_silent_master_times_out(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """The subscribe time-out covers everything up to SUBSCRIBED."""
@@ -270,10 +267,9 @@ def test_a_master_that_accepts_and_says_nothing(
     assert reason == f"{master.address} accepted the connection but did not respond within 0.4 s"
 
 
-def test_a_stream_without_subscribed(
+def test_a_stream_without_subscribed_times_out_and_its_events_are_dropped(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """Heartbeats alone are no subscription, and events before SUBSCRIBED are not posted."""
 
     def script(peer: Peer) -> None:
         peer.begin_stream()
@@ -288,10 +284,9 @@ def test_a_stream_without_subscribed(
     assert len(posted.all) == 1
 
 
-def test_a_subscribed_without_sense(
+def test_subscribed_without_a_framework_id_ends_the_attempt(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """A SUBSCRIBED that names no framework ends the attempt at once."""
 
     def script(peer: Peer) -> None:
         peer.begin_stream()
@@ -304,7 +299,7 @@ def test_a_subscribed_without_sense(
 
 
 def refuse_principals(known: str, *, demands: bool = False) -> Script:
-    """A master that knows the framework by the principal `known`, and may demand credentials."""
+    """Return a script that accepts only the principal `known`, and may demand credentials."""
 
     def script(peer: Peer) -> None:
         info = peer.request.message["subscribe"]["framework_info"]
@@ -344,10 +339,10 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
         assert master.requests[-1].headers["authorization"] == expected
 
 
-def test_a_principal_that_the_framework_had_not(
+def test_a_refused_new_principal_falls_back_to_no_principal(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """The same attempt goes on without one, and so do its calls: the cluster is not left alone."""
+    """Later calls omit the credentials too.  Otherwise the cluster would have no scheduler."""
     master.on_subscribe = refuse_principals("")
     scheduler = schedulers(master.address, framework=NAMED, credentials=SECRET)
     scheduler.submit(NEW)
@@ -368,7 +363,7 @@ def test_a_principal_that_the_framework_had_not(
         ("", True, "without a principal also failed: {} answered 401"),
     ],
 )
-def test_a_principal_that_mesos_will_not_change(
+def test_a_refused_principal_change_disconnects_with_an_explanation(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
@@ -376,17 +371,16 @@ def test_a_principal_that_mesos_will_not_change(
     demands: bool,
     said: str,
 ) -> None:
-    """It is no refusal for good, which would end the scheduler: the way out is said."""
+    """FrameworkRefused would make the scheduler exit."""
     master.on_subscribe = refuse_principals(known, demands=demands)
     schedulers(master.address, framework=NAMED, credentials=SECRET).submit(NEW)
     assert said.format(master.address) in posted.next(Disconnected).reason
     posted.nothing_more()
 
 
-def test_error_instead_of_subscribed(
+def test_an_error_instead_of_subscribed_posts_only_framework_refused(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """The attempt ends in FrameworkRefused and in nothing else."""
 
     def script(peer: Peer) -> None:
         peer.begin_stream()
@@ -418,10 +412,9 @@ def test_one_redirect_is_followed(
         follower.close()
 
 
-def test_redirects_in_a_circle(
+def test_a_redirect_loop_fails_after_three_redirects(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """After three redirects it is over."""
     location = f"Location: //{master.address}/master/api/v1/scheduler"
     master.on_subscribe = lambda peer: peer.answer("307 Temporary Redirect", b"", location)
     schedulers(master.address).submit(NEW)
@@ -432,17 +425,15 @@ def test_redirects_in_a_circle(
 @pytest.mark.parametrize(
     "headers", [(), ("Location: /elsewhere",), ("Location: https://a:1/",), ("Location: //[::/",)]
 )
-def test_a_redirect_to_nowhere(
+def test_a_redirect_without_a_usable_location_ends_the_attempt(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, headers: tuple[str, ...]
 ) -> None:
-    """A Location without an address of a master ends the attempt."""
     master.on_subscribe = lambda peer: peer.answer("307 Temporary Redirect", b"", *headers)
     schedulers(master.address).submit(NEW)
     assert "redirected to" in posted.next(Disconnected).reason
 
 
-def test_no_master_is_known(posted: Posted) -> None:
-    """A detector that knows no leader ends the attempt."""
+def test_the_attempt_ends_if_no_leading_master_is_known(posted: Posted) -> None:
 
     class Nobody:
         def leading(self) -> str | None:
@@ -457,8 +448,7 @@ def test_no_master_is_known(posted: Posted) -> None:
     scheduler.close()
 
 
-def test_a_detector_that_raises(posted: Posted) -> None:
-    """An error in the adapter's own code is a Disconnected too; the next attempt is served."""
+def test_an_exception_in_the_detector_ends_only_the_current_attempt(posted: Posted) -> None:
 
     class Broken:
         def leading(self) -> str | None:
@@ -495,10 +485,9 @@ def test_a_new_subscribe_closes_the_old_one_first(
     assert len(ended) == 1
 
 
-def test_calls_keep_to_the_subscription_they_were_submitted_under(
+def test_a_queued_call_fails_if_its_subscription_is_replaced(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """A call that waited while its subscription was replaced fails instead of slipping over."""
 
     def slow(peer: Peer) -> None:
         peer.hold()
@@ -518,10 +507,9 @@ def test_calls_keep_to_the_subscription_they_were_submitted_under(
     assert master.types() == ["SUBSCRIBE", "REVIVE", "SUBSCRIBE"]
 
 
-def test_two_subscribes_at_once(
+def test_the_second_of_two_simultaneous_subscribes_wins(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """The first ends in Disconnected, the second is served."""
     scheduler = schedulers(master.address)
     scheduler.submit(NEW)
     scheduler.submit(NEW)
@@ -547,7 +535,7 @@ def test_the_stream_id_goes_with_every_call(
 def test_another_leading_master_ends_the_subscription_at_the_old_one(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
-    """The old one may live on without the others' knowing; told of the same again, nothing ends."""
+    """The old master may still run, cut off from the others."""
     master.on_subscribe = subscribe_and_hold
     scheduler = schedulers(master.address)
     scheduler.master_changed("127.0.0.1:1")

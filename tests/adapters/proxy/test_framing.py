@@ -30,6 +30,7 @@ INDIVISIBLE = [
 
 
 def split(data, stream):
+    """Draw random cuts of `stream`, and return the start and end of each piece."""
     cuts = data.draw(st.lists(st.integers(0, len(stream))))
     return list(pairwise([0, *sorted(cuts), len(stream)]))
 
@@ -83,7 +84,7 @@ def test_one_goaway_is_inserted_at_the_first_legal_position(units, data):
     assert sent == stream[:at] + goaway + stream[at:]
 
 
-def test_no_goaway_follows_that_of_the_server():
+def test_no_goaway_is_inserted_after_the_servers_own_goaway():
     frames = Http2Frames()
     frames.forward(SETTINGS + frame.GoAwayFrame(last_stream_id=3).serialize(), go_away=False)
     assert GOAWAY not in frames.forward(INDIVISIBLE[0], go_away=True)

@@ -114,11 +114,13 @@ def is_closed(connection):
 
 
 def works(receiver, sender, data=b"event"):
+    """Send `data` from `sender`, and return whether `receiver` gets it."""
     sender.sendall(data)
     return receive(receiver, len(data)) == data
 
 
 def owner(server):
+    """Return the name in the client certificate that `server` was shown."""
     return server.getpeercert()["subjectAltName"][0][1]
 
 
@@ -195,7 +197,7 @@ def test_a_client_waits_for_a_member_but_an_abandoned_request_is_never_sent(netw
     assert works(patient, network.server())
 
 
-def test_the_wait_is_bounded(network, caplog):
+def test_a_client_that_waits_too_long_for_a_member_is_disconnected(network, caplog):
     network.start(wait_seconds=0.5)
     assert is_closed(network.client())
     assert "waited 0.5 s for a member" in caplog.text

@@ -1,4 +1,4 @@
-"""The longest way through a reseed fits on the disk of a member with a full log and database."""
+"""A reseed with every optional step fits on the disk of a member with a full log and database."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def age(member, database):
             call(rpc.TxnRequest(failure=[put]), PATIENCE)
 
 
-def test_a_snapshot_a_copy_the_change_log_and_the_seed(agent, tmp_path):
+def test_snapshot_copy_change_log_and_seed_stay_within_the_disk_limit(agent, tmp_path):
     agent.flags = ENFORCED
     quota, posted = member_disk.quota(1024, 0, None), Posted()
     room = Room(limit=quota.disk.size)

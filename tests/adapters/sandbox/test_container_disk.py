@@ -1,4 +1,4 @@
-"""Where an agent holds containers to their disk, what is kept makes room: snapshots first."""
+"""If the agent enforces disk limits, retained files are deleted to free space, snapshots first."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def agent(monkeypatch):
 
 @pytest.fixture
 def sandbox(tmp_path):
-    """Of 4 MiB: the member's data, and three that are kept."""
+    """Return a sandbox with 1 MiB of member data and three retained items of 1 MiB each."""
     for path in ("data/etcd-1/db", *KEPT[:2], f"{KEPT[2]}/db"):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_bytes(os.urandom(MIB))
@@ -46,7 +46,7 @@ def left(sandbox):
     return [path for path in KEPT if (sandbox / path).exists()]
 
 
-def test_no_more_goes_than_is_needed(agent, sandbox):
+def test_no_more_is_deleted_than_is_needed(agent, sandbox):
     agent.flags = ENFORCED
     posted = Posted()
     disk = ContainerDisk(posted, sandbox)
@@ -70,8 +70,8 @@ def test_a_full_disk_never_deletes_data_that_was_set_aside(agent, sandbox):
     assert left(sandbox) == [KEPT[2]]
 
 
-def test_what_never_fits_is_refused(agent, sandbox):
-    """The agent would end the container, and the member with it."""
+def test_a_request_that_can_never_fit_is_refused(agent, sandbox):
+    """The agent would kill the container, and the member with it."""
     agent.flags = ENFORCED
     with pytest.raises(
         SandboxError, match=r"the sandbox is limited to 18 MiB \(-sandbox-disk-limit\)"
@@ -84,20 +84,20 @@ def test_what_never_fits_is_refused(agent, sandbox):
     "flags",
     [ENFORCED | {"enforce_container_disk_quota": "false"}, ENFORCED | {"isolation": "posix/cpu"}],
 )
-def test_nothing_goes_for_a_limit_that_nobody_enforces(agent, sandbox, flags):
+def test_nothing_is_deleted_if_the_limit_is_not_enforced(agent, sandbox, flags):
     agent.flags = flags
     ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(2))
     assert left(sandbox) == [*KEPT]
 
 
-def test_an_agent_that_does_not_say_may_enforce_it(agent, sandbox):
-    """Only snapshots are deleted, and nothing is refused for a limit that may not apply."""
+def test_only_snapshots_are_deleted_if_enforcement_is_unknown(agent, sandbox):
+    """Nothing is refused because of a limit that may not apply."""
     ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(3))
     assert left(sandbox) == [KEPT[2]]
 
 
-def test_on_a_volume_its_own_size_counts(agent, tmp_path):
-    """The sandbox is small then, and nothing of a reseed is written there."""
+def test_with_a_volume_only_the_volumes_usage_counts(agent, tmp_path):
+    """A reseed writes nothing to the sandbox in that case."""
     agent.flags = ENFORCED
     (tmp_path / "volume").mkdir()
     with attach_volume(tmp_path, tmp_path / "volume"):

@@ -1,4 +1,4 @@
-"""etcd's process and probes, with real etcds: what is in the way, how it ends, what peers say."""
+"""Tests of preparing, running and probing a real etcd, and of the executor's record."""
 
 from __future__ import annotations
 
@@ -74,8 +74,9 @@ def script(folder: Path, text: str) -> str:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_nothing_in_the_way(posted: Posted, tmp_path: Path, version: str) -> None:
-    """The data directory is made, for nobody else to read, and the version told."""
+def test_prepare_creates_a_private_data_directory_and_reports_the_version(
+    posted: Posted, tmp_path: Path, version: str
+) -> None:
     process = EtcdProcess(posted, sandbox=tmp_path, binary=str(binary(version)))
     process.submit(evolve(PREPARE, ports=(free_port(), free_port())))
     assert posted.next(ev.EtcdPrepared).version == version
@@ -83,8 +84,8 @@ def test_nothing_in_the_way(posted: Posted, tmp_path: Path, version: str) -> Non
     process.close()
 
 
-def test_what_is_no_etcd_fails_the_preparation(posted: Posted, tmp_path: Path) -> None:
-    """Although it was asked for its version before there was a task."""
+def test_prepare_fails_if_the_binary_is_not_etcd(posted: Posted, tmp_path: Path) -> None:
+    """The version check runs before there is a task, and Prepare reports its failure."""
     process = EtcdProcess(posted, sandbox=tmp_path, binary=script(tmp_path, "echo hello"))
     process.submit(PREPARE)
     failed = posted.next(ev.CommandFailed)
@@ -93,7 +94,7 @@ def test_what_is_no_etcd_fails_the_preparation(posted: Posted, tmp_path: Path) -
     process.close()
 
 
-def test_a_directory_with_something_in_it_is_refused(tmp_path: Path) -> None:
+def test_a_non_empty_data_directory_is_refused(tmp_path: Path) -> None:
     """A new member never starts on old data."""
     (tmp_path / "data/etcd-1/member").mkdir(parents=True)
     with pytest.raises(CannotStart, match="data/etcd-1 is not empty"):
@@ -101,7 +102,7 @@ def test_a_directory_with_something_in_it_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
-    """Also one whose listener lets others bind."""
+    """This holds even if the listener has set SO_REUSEADDR."""
     with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other.bind(("127.0.0.1", 0))
@@ -114,7 +115,7 @@ def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
 def test_a_member_behind_a_nat_listens_where_its_agent_does(
     posted: Posted, process: EtcdProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Agents with --advertise_ip are offered by an address that their machine does not have."""
+    """An agent with --advertise_ip is offered under an address that its machine does not have."""
     monkeypatch.setenv("LIBPROCESS_IP", "127.0.0.5")
     spec = evolve(
         SPEC,
@@ -139,14 +140,14 @@ def test_a_member_behind_a_nat_listens_where_its_agent_does(
 def test_a_container_without_the_agents_address_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It has a network of its own."""
+    """Such a container has its own network."""
     monkeypatch.setenv("LIBPROCESS_IP", "198.51.100.1")
     with pytest.raises(CannotStart, match=r"198\.51\.100\.1"):
         prepare(evolve(PREPARE, host="192.0.2.1", ports=(1,)), tmp_path)
 
 
 def test_a_disk_without_room_for_the_quota_is_refused(tmp_path: Path) -> None:
-    """Or it would be full before etcd says NOSPACE."""
+    """The disk would fill up before etcd raises NOSPACE."""
     with pytest.raises(CannotStart, match="MiB free, but the quota is"):
         prepare(evolve(PREPARE, room_bytes=1 << 60), tmp_path)
 
@@ -160,15 +161,16 @@ def test_a_disk_without_room_for_the_quota_is_refused(tmp_path: Path) -> None:
         ("exit 1", "is not etcd"),
     ],
 )
-def test_a_binary_that_is_none_is_refused(tmp_path: Path, text: str | None, reason: str) -> None:
-    """In words for whoever gave the scheduler its -etcd-bin."""
+def test_a_missing_outdated_or_non_etcd_binary_is_refused(
+    tmp_path: Path, text: str | None, reason: str
+) -> None:
     path = script(tmp_path, text) if text is not None else str(tmp_path / "missing")
     with pytest.raises(CannotStart, match=reason):
         etcd_version(path)
 
 
 def test_a_binary_that_is_not_executable_is_refused(tmp_path: Path) -> None:
-    """Where the fetcher was not told to make it so."""
+    """The Mesos fetcher makes a file executable only on request."""
     path = tmp_path / "etcd"
     path.write_bytes(b"\x7fELF")
     path.chmod(0o644)
@@ -185,8 +187,8 @@ def test_etcd_reads_no_options_from_the_environment() -> None:
 # Running
 
 
-def test_a_process_from_start_to_reaping(process: EtcdProcess, posted: Posted) -> None:
-    """Started, signalled, reaped: an event for each, and a signal to a reaped one fails."""
+def test_start_signal_and_exit_each_post_an_event(process: EtcdProcess, posted: Posted) -> None:
+    """Signalling a process that has been reaped fails."""
     port = free_port()
     process.submit(
         StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
@@ -200,8 +202,10 @@ def test_a_process_from_start_to_reaping(process: EtcdProcess, posted: Posted) -
     assert posted.next(ev.CommandFailed).reason == "etcd has already exited"
 
 
-def test_an_end_is_never_missed(posted: Posted, tmp_path: Path) -> None:
-    """Ctrl-C reaches the whole process group, and is passed on to a child that is ending by it."""
+def test_an_exit_that_races_with_signals_is_reported_exactly_once(
+    posted: Posted, tmp_path: Path
+) -> None:
+    """Ctrl-C reaches the whole process group, and is also forwarded to the exiting child."""
     process = EtcdProcess(posted, sandbox=tmp_path, binary="/bin/sleep")
     passed_on = 100
     for run in range(1, 31):
@@ -209,22 +213,21 @@ def test_an_end_is_never_missed(posted: Posted, tmp_path: Path) -> None:
         os.kill(posted.next(ev.EtcdStarted).pid, signal.SIGTERM)
         for _ in range(passed_on):
             process.submit(SignalEtcd(run=run, signal=signal.SIGTERM))
-        # Each signal was sent or came too late; the end is told among that.
+        # Each signal posts one result, and the exit is posted somewhere among them.
         told = [type(posted.next(Event)) for _ in range(passed_on + 1)]
         assert told.count(ev.EtcdExited) == 1
     process.close()
 
 
 def test_a_start_that_fails_says_why(posted: Posted, tmp_path: Path) -> None:
-    """Nothing runs then."""
     process = EtcdProcess(posted, sandbox=tmp_path, binary="./missing")
     process.submit(StartEtcd(run=1, arguments=()))
     assert posted.next(ev.CommandFailed).reason == "No such file or directory"
     process.close()
 
 
-def test_the_tail_is_of_this_run_only(posted: Posted, tmp_path: Path) -> None:
-    """What an earlier run said about being removed does not count for the next."""
+def test_the_log_tail_covers_only_the_current_run(posted: Posted, tmp_path: Path) -> None:
+    """A removal message from an earlier run must not count for the next one."""
     path = script(tmp_path, 'echo "run $1"; exit "$1"')
     process = EtcdProcess(posted, sandbox=tmp_path, binary=path)
     for run in (1, 2):
@@ -237,7 +240,6 @@ def test_the_tail_is_of_this_run_only(posted: Posted, tmp_path: Path) -> None:
 
 
 def test_closing_kills_and_reaps(process: EtcdProcess, posted: Posted) -> None:
-    """Whatever made the executor close in a hurry."""
     port = free_port()
     process.submit(
         StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
@@ -247,8 +249,8 @@ def test_closing_kills_and_reaps(process: EtcdProcess, posted: Posted) -> None:
     assert gone(pid)
 
 
-def test_the_child_dies_with_a_process_that_is_killed(tmp_path: Path) -> None:
-    """PR_SET_PDEATHSIG, set by a thread that does not end before the process."""
+def test_the_child_dies_when_the_executor_is_killed(tmp_path: Path) -> None:
+    """PR_SET_PDEATHSIG requires a parent thread that lives as long as the process."""
     code = f"""
         import sys, time
         from pathlib import Path
@@ -269,8 +271,7 @@ def test_the_child_dies_with_a_process_that_is_killed(tmp_path: Path) -> None:
     until(lambda: gone(pid), "the child is gone")
 
 
-def test_a_long_log_is_set_aside(tmp_path: Path) -> None:
-    """Its writer goes on in the same file; what was there is in .1."""
+def test_a_long_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     with open(path, "ab", buffering=0) as writer:
         writer.write(b"a" * 100)
@@ -281,8 +282,8 @@ def test_a_long_log_is_set_aside(tmp_path: Path) -> None:
     assert read_log_tail(path, 100) == "b"
 
 
-def test_a_log_that_fills_the_disk_is_shortened_all_the_same(tmp_path: Path) -> None:
-    """There is no room for a copy then, and what there was is not used up for a part of it."""
+def test_a_log_is_truncated_even_if_there_is_no_space_to_copy_it(tmp_path: Path) -> None:
+    """Only a short tail is kept, so that a partial copy does not use up the remaining space."""
     path = tmp_path / "etcd.log"
     path.write_bytes(b"a" * 2_000_000 + b"the end")
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -327,8 +328,7 @@ def test_only_the_removed_member_logs_its_removal(
 # The record
 
 
-def test_the_record_is_kept(tmp_path: Path) -> None:
-    """What was saved is loaded, and nothing before that."""
+def test_a_saved_record_is_loaded_again(tmp_path: Path) -> None:
     store = SandboxRecord(tmp_path)
     assert store.load() is None
     store.save(ExecutorRecord(epoch=3, task_id="t"))
@@ -354,8 +354,7 @@ def test_a_disk_with_little_space_is_full(tmp_path: Path) -> None:
         assert is_full(disk)
 
 
-def test_a_damaged_record_is_not_an_empty_one(tmp_path: Path) -> None:
-    """And a folder that cannot be written to is said to be one."""
+def test_a_damaged_record_or_a_missing_folder_raises_an_error(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text("{")
     with pytest.raises(RecordUnreadable):
         SandboxRecord(tmp_path).load()

@@ -1,4 +1,4 @@
-"""Where a write-ahead log ends, for logs that are hard to get from a real etcd."""
+"""Tests of finding the end of a write-ahead log, in cases that a real etcd rarely produces."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def snapshot(term, index):
 
 
 def write_log(data, *files):
-    """Returns the last file."""
+    """Write one log file for each list of records in `files`, and return the last path."""
     (data / wal.FOLDER).mkdir(parents=True)
     crc = 0
     for number, records in enumerate(files):
@@ -48,7 +48,7 @@ LOGS = {
 
 
 @pytest.mark.parametrize("name", LOGS)
-def test_the_last_entry(name, tmp_path):
+def test_the_last_entrys_term_and_index_are_found(name, tmp_path):
     files, last = LOGS[name]
     write_log(tmp_path, *files)
     end = wal.read_log_end(tmp_path)
@@ -56,7 +56,7 @@ def test_the_last_entry(name, tmp_path):
 
 
 @pytest.mark.parametrize("following", [0, 2000], ids=["the end", "one sector"])
-def test_a_power_cut_may_tear_a_record_anywhere(following, tmp_path):
+def test_the_log_ends_before_a_record_torn_by_a_power_cut(following, tmp_path):
     """Later records do not count, even if they reached the disk."""
     for size in range(300, 500, 4):
         data = tmp_path / str(size)

@@ -33,7 +33,7 @@ CHANGES = {
 
 
 def keys_of_copy(member):
-    """Kills the member.  Its data must stay as it is."""
+    """Kill the member, and return the keys in a copy's snapshot.  The data must not change."""
     member.kill()
     before, posted = contents(member.folder / "data"), Posted()
     with closing(Reseed(posted, sandbox=member.folder, binary=str(binary(member.version)))) as work:
@@ -46,7 +46,10 @@ def keys_of_copy(member):
 
 
 def isolated_leader(cluster):
-    """The leader and the others, which were killed.  It appends entries for two more seconds."""
+    """Kill the followers, and return the leader, the followers and all member IDs.
+
+    The leader appends entries for two more seconds.
+    """
     leader = cluster.leading()
     others = [member for member in cluster.members if member is not leader]
     ids = [member.member_id() for member in (leader, *others)]
@@ -75,7 +78,9 @@ def writing(key):
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_a_membership_change_and_a_torn_record_in_the_tail(version, change, tmp_path):
+def test_the_tail_is_applied_past_a_membership_change_up_to_a_torn_record(
+    version, change, tmp_path
+):
     with etcd_cluster(version, 2, tmp_path, *OPTIONS) as cluster:
         leader, _, ids = isolated_leader(cluster)
         append(leader, lambda gateway: CHANGES[change](gateway, ids))
@@ -108,7 +113,7 @@ def test_overwritten_entries_are_not_applied(version, tmp_path):
         assert keys_of_copy(leader) == ["committed", "new"]
 
 
-def test_a_log_of_several_files_on_a_voter_and_a_learner(version, tmp_path):
+def test_a_multi_file_log_is_fully_applied_on_a_voter_and_a_learner(version, tmp_path):
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=50") as cluster:
         [voter] = cluster.members
         learner = cluster.add_learner()

@@ -1,4 +1,4 @@
-"""What an executor takes for its member's certificate, and what it refuses."""
+"""Tests of which member certificates an executor accepts, and which it refuses."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Member:
         self.public_key = made.public_key
 
     def install(self, by, *, clock=0.0, lifetime=HOUR, key=""):
-        """By a scheduler whose clock is so many seconds ahead."""
+        """Sign a certificate with the CA `by`, `clock` seconds in the future, and install it."""
         contents = member_contents(
             framework="f", member="m", hosts=["h"], now=time.time() + clock, lifetime=lifetime
         )
@@ -58,7 +58,7 @@ class Member:
         return self.said.get(timeout=WITHIN).expiry
 
     def take(self, certificate, by):
-        """One that was signed."""
+        """Install a signed certificate, and return the resulting event."""
         order = InstallCertificate(
             certificate=certificate,
             certificate_file="tls/member.crt",
@@ -78,8 +78,8 @@ def member(tmp_path):
     member.port.close()
 
 
-def test_a_python_that_was_built_with_an_old_c_library_will_do(tmp_path, monkeypatch) -> None:
-    """As those of uv and conda."""
+def test_a_certificate_is_installed_without_memfd_create(tmp_path, monkeypatch) -> None:
+    """The Python builds of uv and conda use an old C library that lacks it."""
     monkeypatch.delattr(os, "memfd_create", raising=False)
     (tmp_path / "sandbox").mkdir()
     member = Member(tmp_path)
@@ -92,13 +92,13 @@ def test_a_python_that_was_built_with_an_old_c_library_will_do(tmp_path, monkeyp
 
 @pytest.mark.parametrize("clock", [-HOUR, 0.0, HOUR])
 def test_clocks_may_be_an_hour_apart(member, clock) -> None:
-    """A certificate is good from before it was signed, and for longer than that."""
+    """A certificate's validity starts before the time of signing."""
     said = member.install(authority(member.folder, "a"), clock=clock, lifetime=2 * HOUR)
     assert isinstance(said, CommandDone)
 
 
-def test_a_scheduler_whose_clock_was_set_signs_for_the_present(member) -> None:
-    """It looked at its clock when it started, which may have been wrong by hours then."""
+def test_signing_uses_the_current_time_after_a_clock_correction(member) -> None:
+    """The scheduler read the clock at startup, when it may have been wrong by hours."""
     by, signed = authority(member.folder, "a"), queue.Queue()
     port = CertificatePort(signed.put, by)
     contents = member_contents(
@@ -108,7 +108,7 @@ def test_a_scheduler_whose_clock_was_set_signs_for_the_present(member) -> None:
     answer = signed.get(timeout=WITHIN)
     port.close()
     assert isinstance(member.take(answer.certificate, by), CommandDone)
-    assert answer.until == pytest.approx(contents.until)  # by the clock of who asked
+    assert answer.until == pytest.approx(contents.until)  # by the requester's clock
 
 
 def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_path) -> None:
@@ -124,8 +124,8 @@ def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_pat
     check(tls_identity(), by.certificates)
 
 
-def test_a_certificate_of_another_authority_changes_nothing(member) -> None:
-    """etcd goes on with the one that its peers trust."""
+def test_a_certificate_from_an_untrusted_ca_is_refused(member) -> None:
+    """etcd keeps the certificate that its peers trust."""
     assert isinstance(member.install(authority(member.folder, "a")), CommandDone)
     file = member.folder / "sandbox" / "tls" / "member.crt"
     before = file.read_bytes()
@@ -135,8 +135,8 @@ def test_a_certificate_of_another_authority_changes_nothing(member) -> None:
     assert file.read_bytes() == before
 
 
-def test_whom_a_member_trusts_stays_until_its_task_ends(member) -> None:
-    """As etcd does not look again: what came later is not known to it."""
+def test_the_trusted_cas_are_fixed_for_the_lifetime_of_the_task(member) -> None:
+    """etcd does not reload its CA file."""
     old, new = authority(member.folder, "a"), authority(member.folder, "b")
     assert isinstance(member.install(old), CommandDone)
     (member.folder / "both.crt").write_bytes(old.certificates + new.certificates)
@@ -146,8 +146,8 @@ def test_whom_a_member_trusts_stays_until_its_task_ends(member) -> None:
         assert member.port.tls_identity().authorities == old.certificates
 
 
-def test_one_that_trusts_two_authorities_takes_certificates_of_both(member) -> None:
-    """So it can go over from one to the other."""
+def test_a_member_that_trusts_two_cas_accepts_certificates_from_both(member) -> None:
+    """This makes a CA rotation possible."""
     certificates = [authority(member.folder, name).certificates for name in ("a", "b")]
     (member.folder / "both.crt").write_bytes(b"".join(certificates))
     for key in ("a", "b"):
@@ -156,7 +156,6 @@ def test_one_that_trusts_two_authorities_takes_certificates_of_both(member) -> N
 
 
 def test_an_expired_certificate_is_refused(member) -> None:
-    """In words that say so."""
     refused = member.install(authority(member.folder, "a"), lifetime=-HOUR)
     assert isinstance(refused, CommandFailed)
     assert "expired" in refused.reason
@@ -190,7 +189,9 @@ def test_a_renewed_ca_does_not_extend_the_one_that_etcd_loaded(member) -> None:
 @pytest.mark.parametrize(
     ("of_root", "of_intermediate"), [(SOON, LATE), (LATE, SOON)], ids=["root", "intermediate"]
 )
-def test_the_whole_chain_counts(member, of_root, of_intermediate) -> None:
+def test_the_chain_expires_with_its_earliest_ca_certificate(
+    member, of_root, of_intermediate
+) -> None:
     """Clients may depend on either certificate, but etcd needs only one of them."""
     root = Ca("root")
     ca = Ca("intermediate", root)

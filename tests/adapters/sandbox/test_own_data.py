@@ -1,4 +1,4 @@
-"""A member's data goes from the sandbox of a task that ended into that of the next one."""
+"""A member's data moves from the sandbox of its previous task into that of the next one."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Task:
         )
 
     def run(self, own: OwnData | None = None) -> str:
-        """Start it; its member id once it serves."""
+        """Start etcd, wait until it serves, and return its member ID."""
         self.prepare(own)
         self.posted.next(ev.EtcdPrepared)
         self.process.submit(StartEtcd(run=1, arguments=member_arguments(self.spec, DATA)))
@@ -84,7 +84,7 @@ Tasks = Callable[..., Task]
 
 @pytest.fixture
 def task_of(tmp_path: Path, spec: MemberSpec) -> Iterator[Tasks]:
-    """Makes tasks whose processes end with the test."""
+    """Yield a factory of tasks whose processes are stopped at the end of the test."""
     made: list[Task] = []
 
     def make(name: str, version: str = VERSIONS[-1], of: MemberSpec = spec) -> Task:
@@ -114,10 +114,10 @@ def elsewhere() -> Iterator[Path]:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_what_was_written_is_there_after_a_kill(
+def test_the_next_task_restarts_with_the_data_of_a_killed_one(
     task_of: Tasks, spec: MemberSpec, version: str
 ) -> None:
-    """The member is the same, and nothing is left where its data was but a note."""
+    """The member ID stays the same.  The old sandbox keeps only a note of the new location."""
     first = task_of("first", version)
     member_id = first.run()
     etcdctl(version, spec.client_url, "put", "key", "value")
@@ -129,15 +129,15 @@ def test_what_was_written_is_there_after_a_kill(
     assert not (first.sandbox / DATA).exists()
     assert (first.sandbox / MOVED_FILE).read_text() == f"{second.sandbox}\n"
     second.kill()
-    # Whoever heard nothing of the second task finds the data all the same.
+    # A task that knows only the first sandbox finds the data through the note.
     third = task_of("third", version)
     assert third.run(own) == member_id
 
 
-def test_between_file_systems_it_is_copied(
+def test_data_is_moved_across_file_systems(
     task_of: Tasks, elsewhere: Path, spec: MemberSpec
 ) -> None:
-    """And the original goes, or a later task might go on from it."""
+    """The original is deleted, or a later task might start from it."""
     version = VERSIONS[-1]
     first = task_of("first", version)
     member_id = first.run()
@@ -149,7 +149,7 @@ def test_between_file_systems_it_is_copied(
     assert not any((first.sandbox / "data").iterdir())
 
 
-def test_data_that_an_etcd_has_open_stays(
+def test_data_that_an_etcd_has_open_is_not_moved(
     tmp_path: Path, task_of: Tasks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two etcds of one member would each forget what the other one promised."""
@@ -165,7 +165,7 @@ def test_data_that_an_etcd_has_open_stays(
 
 
 @pytest.mark.parametrize("version", ["with a lock", "of before"])
-def test_data_of_an_executor_that_lives_stays(
+def test_data_of_a_running_executor_is_not_moved(
     tmp_path: Path, task_of: Tasks, monkeypatch: pytest.MonkeyPatch, version: str
 ) -> None:
     """Its etcd has just crashed, and will be started again."""
@@ -191,8 +191,8 @@ def test_data_of_an_executor_that_lives_stays(
     assert (tmp_path / "second" / DATA / "member").is_dir()
 
 
-def test_another_members_data_is_none(tmp_path: Path, task_of: Tasks) -> None:
-    """Whatever lies at the path: the log says whose it is."""
+def test_data_with_another_member_id_is_not_used(tmp_path: Path, task_of: Tasks) -> None:
+    """The write-ahead log identifies the owner of the data."""
     task = task_of("first")
     member_id = task.run()
     task.kill()
@@ -207,8 +207,10 @@ def test_another_members_data_is_none(tmp_path: Path, task_of: Tasks) -> None:
     )
 
 
-def test_what_a_seed_has_set_aside_is_the_members_own(task_of: Tasks, spec: MemberSpec) -> None:
-    """A power cut in the middle of a reseed leaves another cluster's data in the place."""
+def test_a_member_finds_its_data_after_a_seed_has_set_it_aside(
+    task_of: Tasks, spec: MemberSpec
+) -> None:
+    """A power cut during a reseed leaves another cluster's data in the data directory."""
     version = VERSIONS[-1]
     first = task_of("first", version)
     member_id = first.run()
@@ -231,16 +233,16 @@ def test_what_a_seed_has_set_aside_is_the_members_own(task_of: Tasks, spec: Memb
     assert own_data.find_member_data(unknown, seed.sandbox, NAME) == aside.with_name(f"{NAME}-10")
 
 
-def test_a_seed_that_came_to_nothing_makes_way_on_a_volume(
+def test_on_a_volume_the_members_data_replaces_an_abandoned_seed(
     tmp_path: Path, task_of: Tasks, spec: MemberSpec
 ) -> None:
-    """The sandbox of the task before may be gone by then: the volume has both."""
+    """The previous sandbox may be gone, but the volume holds both data directories."""
     volume, version = tmp_path / "volume", VERSIONS[-1]
     volume.mkdir()
 
     @contextmanager
     def run(name: str, of: MemberSpec = spec, own: OwnData | None = None) -> Iterator[str]:
-        """Its member id, while it has the volume."""
+        """Run a task with the volume attached, and yield its member ID."""
         task = task_of(name, version, of)
         (task.sandbox / "volume").symlink_to(volume)
         with own_data.attach_volume(task.sandbox, task.sandbox / "volume"):
@@ -258,7 +260,7 @@ def test_a_seed_that_came_to_nothing_makes_way_on_a_volume(
     assert [path.name for path in (volume / "aside").iterdir()] == ["failed-2"]
 
 
-def test_the_last_run_of_a_task_that_said_nothing_is_found(
+def test_the_sandbox_of_a_task_that_never_reported_its_path_is_found(
     tmp_path: Path, task_of: Tasks, spec: MemberSpec
 ) -> None:
     """Mesos keeps all sandboxes of an agent in one tree, and a link to the last run of each."""
@@ -276,15 +278,17 @@ def test_the_last_run_of_a_task_that_said_nothing_is_found(
     assert second.run(OwnData(sandbox=below, member_id="")) == member_id
 
 
-def test_missing_data_is_told(tmp_path: Path, task_of: Tasks) -> None:
-    """So that nobody tries again."""
+def test_missing_data_is_reported_as_missing(tmp_path: Path, task_of: Tasks) -> None:
+    """DataMissing prevents useless retries."""
     task = task_of("first")
     task.prepare(OwnData(sandbox=str(tmp_path / "collected"), member_id=""))
     assert str(tmp_path / "collected") in task.posted.next(ev.DataMissing).reason
 
 
-def test_data_whose_log_is_damaged_is_not_called_gone(tmp_path: Path, task_of: Tasks) -> None:
-    """As after a power cut.  etcd can't go on from it, but people may save its database."""
+def test_data_with_a_damaged_log_is_inaccessible_not_missing(
+    tmp_path: Path, task_of: Tasks
+) -> None:
+    """etcd cannot start from it, but an operator may still rescue the database."""
     task = task_of("first")
     member_id = task.run()
     task.kill()
@@ -298,8 +302,7 @@ def test_data_whose_log_is_damaged_is_not_called_gone(tmp_path: Path, task_of: T
         own_data.find_member_data(own, task.sandbox, NAME)
 
 
-def test_a_container_with_an_image_sees_no_other_sandbox(tmp_path: Path) -> None:
-    """What it cannot see may be there: the member's data is not called gone."""
+def test_a_sandbox_hidden_by_a_container_image_is_inaccessible_not_missing(tmp_path: Path) -> None:
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
     with pytest.raises(DataInaccessible, match="applies a default image"):
         own_data.find_member_data(own, tmp_path, NAME)
@@ -317,8 +320,8 @@ def test_an_empty_volume_has_no_data_in_an_image_either(tmp_path: Path) -> None:
         own_data.find_member_data(own, tmp_path, NAME)
 
 
-def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Path) -> None:
-    """As to a larger disk.  Paths that were noted before are those of the former one."""
+def test_data_is_found_after_the_agents_work_directory_has_moved(tmp_path: Path) -> None:
+    """The stored paths still name the old location, for example a smaller disk."""
     runs = "slaves/S1/frameworks/fw/executors/{}/runs/c"
     before, now = tmp_path / "before", tmp_path / "now"
     first, second, ours = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
@@ -332,10 +335,10 @@ def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Pa
     assert own_data.find_member_data(own, ours, NAME) == second / DATA
 
 
-def test_a_python_that_was_built_with_an_old_c_library_copies_data(
+def test_data_is_copied_without_copy_file_range(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As those of uv and conda."""
+    """The Python builds of uv and conda use an old C library that lacks it."""
     monkeypatch.delattr(os, "copy_file_range", raising=False)
     (tmp_path / "old").mkdir()
     (tmp_path / "old/db").write_bytes(b"data")

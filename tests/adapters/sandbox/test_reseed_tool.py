@@ -1,5 +1,4 @@
-"""The tool came with the task; another one is fetched from the scheduler, which may be replaced at
-just that moment."""
+"""Tests of fetching the restore tool from the scheduler, which may be failing over meanwhile."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ CONTENT = b"#!/bin/sh\n" + b"x" * 100_000
 
 @contextmanager
 def serving(port: int, sent: int = len(CONTENT)) -> Iterator[threading.Event]:
-    """The tool at that port, of which only the first `sent` bytes come; set once it was asked."""
+    """Serve the tool's first `sent` bytes, and yield an event that is set after a request."""
     asked = threading.Event()
 
     class Handler(BaseHTTPRequestHandler):
@@ -61,7 +60,7 @@ def in_sandbox(sandbox: Path, wanted: Tool) -> Path:
 def fetching(
     sandbox: Path, wanted: Tool, cancelled: threading.Event | None = None
 ) -> Iterator[list[Path | Exception]]:
-    """What came of it, once the block is left."""
+    """Fetch the tool in a thread, and yield a list that receives the path or the error."""
     came: list[Path | Exception] = []
 
     def fetch() -> None:
@@ -79,7 +78,7 @@ def fetching(
         assert not thread.is_alive()
 
 
-def test_what_was_fetched_ahead_needs_no_server(tmp_path: Path) -> None:
+def test_a_prefetched_tool_needs_no_server(tmp_path: Path) -> None:
     port = free_port()
     with serving(port):
         prefetch_tool(tool(port), tmp_path, threading.Event())
@@ -87,8 +86,8 @@ def test_what_was_fetched_ahead_needs_no_server(tmp_path: Path) -> None:
     assert in_sandbox(tmp_path, tool(port)) == tmp_path / "etcdutl"
 
 
-def test_another_one_than_was_fetched_ahead_is_fetched(tmp_path: Path) -> None:
-    """Of another version, say; that one stays what it was."""
+def test_the_tool_is_fetched_if_the_prefetched_one_differs(tmp_path: Path) -> None:
+    """The prefetched file, perhaps of another version, is left unchanged."""
     (tmp_path / "etcdutl").write_bytes(b"older")
     port = free_port()
     with serving(port):
@@ -96,8 +95,7 @@ def test_another_one_than_was_fetched_ahead_is_fetched(tmp_path: Path) -> None:
     assert (tmp_path / "etcdutl").read_bytes() == b"older"
 
 
-def test_a_server_that_comes_back_is_asked_again(tmp_path: Path) -> None:
-    """Gone before the first byte, then in the middle; what is there in the end is whole."""
+def test_an_interrupted_download_is_retried_until_it_is_complete(tmp_path: Path) -> None:
     port = free_port()
     with fetching(tmp_path, tool(port)) as came:
         with serving(port, sent=50_000) as asked:
@@ -118,7 +116,7 @@ def test_waiting_for_the_server_ends_when_it_is_cancelled(tmp_path: Path) -> Non
     assert isinstance(came[0], Cancelled)
 
 
-def test_another_tool_than_ordered_is_refused_at_once(tmp_path: Path) -> None:
+def test_a_tool_with_the_wrong_checksum_is_refused_at_once(tmp_path: Path) -> None:
     port = free_port()
     with serving(port), pytest.raises(SandboxError, match="has the wrong SHA-256"):
         in_sandbox(tmp_path, tool(port, "00"))

@@ -1,4 +1,4 @@
-"""What reseeding does to a sandbox, with real etcds of both versions."""
+"""Tests of a reseed's steps in the sandbox, with each version of real etcd."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def keys(url: str) -> int:
 
 
 def contents(folder: Path) -> dict[str, str]:
-    """The hash of every file."""
+    """Return the SHA-256 of every file under `folder`, by relative path."""
     return {
         str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
         for path in folder.rglob("*")
@@ -99,7 +99,7 @@ def posted() -> Posted:
 
 @pytest.fixture
 def survivor(version: str, tmp_path: Path) -> Iterator[EtcdProcess]:
-    """One of three, with 40 writes; the others were killed, and it knows no leader."""
+    """Yield the only survivor of three members.  It has 40 writes and no leader."""
     with etcd_cluster(version, 3, tmp_path) as cluster:
         one = cluster.members[0]
         for n in range(40):
@@ -129,7 +129,7 @@ def tool_of(version: str) -> Path:
 
 @pytest.fixture
 def served(version: str) -> Iterator[Tool]:
-    """The tool as a scheduler serves it that was given another etcd than the member runs."""
+    """Serve the restore tool of a different etcd version than the member runs."""
     with serving(tool_of(next(other for other in VERSIONS if other != version))) as tool:
         yield tool
 
@@ -167,11 +167,10 @@ def restore_of(saved: ev.SnapshotSaved, tool: Tool, member: EtcdProcess) -> Rest
     )
 
 
-def test_from_the_survivor_to_the_seed_and_back(
+def test_a_survivor_becomes_a_seed_with_every_write_and_can_be_put_back(
     survivor: EtcdProcess, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
 ) -> None:
-    """Live snapshot without quorum; the log ends where Status said; the seed is a new cluster of
-    one with every write; put back, the data is byte for byte what it was."""
+    """The snapshot is taken without quorum.  PutBack restores the data byte for byte."""
     status = Gateway(survivor.client_url, PATIENCE).status()
     url, path = survivor.client_url, "reseed/2/snapshot.db"
     work.submit(SaveSnapshot(generation=2, client_url=url, path=path, data_directory=DATA))
@@ -223,7 +222,7 @@ def test_a_snapshot_has_what_etcd_has_not_yet_written_to_its_file(
 def test_a_copy_has_every_acknowledged_write(
     survivor: EtcdProcess, work: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
-    """What a member restarted without quorum would not tell; afterwards the copy is gone."""
+    """A member restarted without quorum would not serve them.  The copy is deleted afterwards."""
     survivor.kill()
     before = contents(tmp_path / DATA)
     work.submit(COPY)
@@ -235,7 +234,7 @@ def test_a_copy_has_every_acknowledged_write(
     assert (tmp_path / saved.path).stat().st_size == saved.size
 
 
-def test_a_copy_has_longer_to_read_a_large_database(
+def test_the_timeout_of_a_copy_grows_with_the_size_of_its_database(
     survivor: EtcdProcess, work: Reseed, posted: Posted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two minutes are not enough on every disk."""
@@ -259,7 +258,10 @@ wait $pid || exit 0
 def test_a_copy_listens_on_the_tasks_ports_alone(
     version: str, survivor: EtcdProcess, posted: Posted, tmp_path: Path
 ) -> None:
-    """For others an agent may end the container; and nobody finds it where the member was."""
+    """An agent may kill a container that uses other ports.
+
+    The copy also avoids the member's address, so that clients and peers do not reach it.
+    """
     ports = [int(url.rpartition(":")[2]) for url in (survivor.client_url, survivor.peer_url)]
     survivor.kill()
     os.mkfifo(tmp_path / "looked")
@@ -279,7 +281,7 @@ def test_a_copy_listens_on_the_tasks_ports_alone(
 
 
 def listening(pid: int) -> set[tuple[str, int]]:
-    """Where that process takes TCP connections."""
+    """Return the TCP addresses on which process `pid` listens."""
     process, found, sockets = Path(f"/proc/{pid}"), set(), set()
     for one in (process / "fd").iterdir():
         with suppress(FileNotFoundError):  # closed since
@@ -292,10 +294,10 @@ def listening(pid: int) -> set[tuple[str, int]]:
     return found
 
 
-def test_a_copy_of_an_etcd_with_users_needs_none_and_keeps_them(
+def test_a_copy_needs_no_password_and_the_seed_keeps_authentication(
     version: str, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
 ) -> None:
-    """Nobody's password is at hand where a stopped member is measured; the seed asks for it."""
+    """No password is available when a stopped member's data is examined."""
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         put(member.client_url, "key")
@@ -377,10 +379,10 @@ def test_a_seed_serves_even_if_its_raft_index_cannot_be_raised(
         assert keys(member.client_url) == 2
 
 
-def test_a_restore_that_fails_leaves_all_to_be_put_back(
+def test_a_failed_restore_leaves_the_original_data_recoverable(
     survivor: EtcdProcess, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
 ) -> None:
-    """A wrong tool, a wrong snapshot, a broken one: the reason in a line, the data untouched."""
+    """The cases are a wrong tool checksum, a wrong snapshot checksum and an invalid snapshot."""
     work.submit(SaveSnapshot(generation=2, client_url=survivor.client_url, path="s.db"))
     saved = posted.next(ev.SnapshotSaved)
     stop(survivor)
@@ -391,7 +393,7 @@ def test_a_restore_that_fails_leaves_all_to_be_put_back(
     work.submit(evolve(restore, sha256="00"))
     assert "its SHA-256 is now" in posted.next(ev.CommandFailed).reason
     assert contents(tmp_path / DATA) == before
-    # Right by its own hash, and no snapshot.
+    # The checksum matches, but the file is not a snapshot.
     rubbish = tmp_path / "rubbish.db"
     rubbish.write_bytes(bytes(1024))
     digest = hashlib.sha256(bytes(1024)).hexdigest()
@@ -405,8 +407,9 @@ def test_a_restore_that_fails_leaves_all_to_be_put_back(
         assert contents(tmp_path / DATA) == before
 
 
-def test_what_is_old_is_removed(work: Reseed, posted: Posted, tmp_path: Path) -> None:
-    """Files and folders; what lies beside them stays, and what is gone already is no failure."""
+def test_remove_kept_deletes_only_the_given_paths_and_is_idempotent(
+    work: Reseed, posted: Posted, tmp_path: Path
+) -> None:
     for path in ("aside/m0-2/member/wal/0.wal", "aside/m0-9/kept", "reseed/2/snapshot.db"):
         (tmp_path / path).parent.mkdir(parents=True)
         (tmp_path / path).write_text("x")
@@ -419,15 +422,14 @@ def test_what_is_old_is_removed(work: Reseed, posted: Posted, tmp_path: Path) ->
         assert not (tmp_path / "reseed/2").exists()
 
 
-def test_a_copy_that_is_not_wanted_any_more_is_ended(
+def test_cancelling_a_copy_kills_its_etcd_and_deletes_its_directory(
     posted: Posted, tmp_path: Path, version: str
 ) -> None:
-    """Its etcd is killed and reaped, the copy removed."""
     if version != VERSIONS[-1]:
         pytest.skip("one version is enough")
     write_log(tmp_path / DATA, [state(1, 0)])
     script = tmp_path / "etcd"
-    # Whole when it is there: a file that is only opened is there, too.
+    # Write and rename, so that the test never reads an empty pid file.
     write_pid = f"echo $$ > {tmp_path}/new && mv {tmp_path}/new {tmp_path}/pid"
     script.write_text(f"#!/bin/sh\n{write_pid}\nexec sleep 1000\n")
     script.chmod(0o755)
@@ -444,10 +446,11 @@ def test_a_copy_that_is_not_wanted_any_more_is_ended(
     work.close()
 
 
-# What needs no etcd
+# Tests that need no etcd
 
 
 def failing(posted: Posted, tmp_path: Path, do: Callable[[Reseed], None]) -> str:
+    """Run `do` on a Reseed without an etcd binary, and return the reason of the failure."""
     work = Reseed(posted, sandbox=tmp_path, binary="./missing")
     do(work)
     reason = posted.next(ev.CommandFailed).reason
@@ -455,10 +458,9 @@ def failing(posted: Posted, tmp_path: Path, do: Callable[[Reseed], None]) -> str
     return reason
 
 
-def test_a_disk_without_room_takes_no_copy(
+def test_a_copy_is_refused_if_the_disk_lacks_space(
     posted: Posted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Looked at before anything is written."""
     (tmp_path / DATA).mkdir(parents=True)
     full = os.statvfs_result((4096, 4096, 10, 10, 10, 1, 1, 1, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: full)
@@ -466,16 +468,14 @@ def test_a_disk_without_room_takes_no_copy(
     assert reason == "the disk has 0 MiB free, but 186 MiB are needed"
 
 
-def test_an_etcd_that_cannot_run_is_no_measure(posted: Posted, tmp_path: Path) -> None:
-    """The reason is the system's, and the copy is gone."""
+def test_a_copy_fails_and_is_deleted_if_etcd_cannot_start(posted: Posted, tmp_path: Path) -> None:
     write_log(tmp_path / DATA, [state(1, 0)])
     reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
     assert reason == "the temporary etcd: No such file or directory"
     assert not (tmp_path / COPY.copy_directory).exists()
 
 
-def test_a_log_that_is_none(tmp_path: Path) -> None:
-    """Nothing there, nothing in it, or nothing of etcd's."""
+def test_a_missing_empty_or_invalid_log_is_unreadable(tmp_path: Path) -> None:
     with pytest.raises(UnreadableLog, match="there is no write-ahead log"):
         read_log_end(tmp_path)
     wal = tmp_path / "member/wal"
@@ -488,8 +488,7 @@ def test_a_log_that_is_none(tmp_path: Path) -> None:
         read_log_end(tmp_path)
 
 
-def test_the_hold_is_written_for_people_too(tmp_path: Path) -> None:
-    """And gone once it is over."""
+def test_a_human_readable_file_exists_only_while_the_member_is_held(tmp_path: Path) -> None:
     store = SandboxRecord(tmp_path)
     held = ExecutorRecord(epoch=4, task_id="t", generation=2, held=Held(epoch=4, generation=2))
     store.save(held)
@@ -499,7 +498,6 @@ def test_the_hold_is_written_for_people_too(tmp_path: Path) -> None:
     assert not (tmp_path / HELD_FILE).exists()
 
 
-def test_a_record_of_before_is_read(tmp_path: Path) -> None:
-    """It knew neither holds nor seeds."""
+def test_an_old_record_without_hold_and_seed_fields_is_loaded(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"epoch": 3, "task_id": "t"}')
     assert SandboxRecord(tmp_path).load() == ExecutorRecord(epoch=3, task_id="t")

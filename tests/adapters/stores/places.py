@@ -1,4 +1,4 @@
-"""What each kind of store must offer to the contract suite."""
+"""The storage backends on which the record store contract is tested."""
 
 from __future__ import annotations
 
@@ -20,64 +20,64 @@ from tests.support import real_zookeeper
 
 
 class Place(Protocol):
-    """One place where a record is kept, empty at first."""
+    """Storage for one record, which is empty at first."""
 
     def session(self) -> ErasableStore[Record]:
-        """Another writer's session on it."""
+        """Open a store for a new writer."""
         ...
 
     def plant(self, encoded: bytes) -> None:
-        """Store `encoded` as the record's bytes, as another version, or an accident, might have."""
+        """Write `encoded` directly as the record, to simulate damage or another version."""
         ...
 
 
 class InMemory:
     def __init__(self, _folder: Path, _sessions: Sessions) -> None:
-        self._place = MemoryBackend()
+        self._backend = MemoryBackend()
 
     def session(self) -> ErasableStore[Record]:
-        return MemoryStore(self._place)
+        return MemoryStore(self._backend)
 
     def plant(self, encoded: bytes) -> None:
-        self._place.data = encoded
-        self._place.version += 1
+        self._backend.data = encoded
+        self._backend.version += 1
 
 
 class InFile:
     def __init__(self, folder: Path, _sessions: Sessions) -> None:
         self._folder = folder
-        self._planted = 100
+        self._version = 100
 
     def session(self) -> ErasableStore[Record]:
         return FileStore(self._folder, "etcd-test")
 
     def plant(self, encoded: bytes) -> None:
-        self._planted += 1
+        self._version += 1
         folder = self._folder / "etcd-test"
         folder.mkdir(parents=True, exist_ok=True)
-        data = b'{"record": %b, "version": %d}' % (encoded, self._planted)
+        data = b'{"record": %b, "version": %d}' % (encoded, self._version)
         (folder / "record.json").write_bytes(data)
 
 
 class Sessions:
-    """Clients of the shared servers, kept from place to place: connecting anew takes long."""
+    """Sessions on the shared ZooKeeper servers, reused across tests because connecting is slow."""
 
     def __init__(self) -> None:
-        self._open: dict[int, list[ZooKeeperSession]] = {}
+        self._by_size: dict[int, list[ZooKeeperSession]] = {}
 
     def of(self, size: int) -> Iterator[ZooKeeperSession]:
-        """Three clients in turn, for ever."""
-        if size not in self._open:
+        """Return an endless cycle of three sessions on the ensemble of `size` servers."""
+        if size not in self._by_size:
             url = ZooKeeperUrl.parse(real_zookeeper.shared(size).url("/any"))
-            self._open[size] = [ZooKeeperSession(url) for _ in range(3)]
-            for session in self._open[size]:
+            self._by_size[size] = [ZooKeeperSession(url) for _ in range(3)]
+            for session in self._by_size[size]:
                 session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
-        return itertools.cycle(self._open[size])
+        return itertools.cycle(self._by_size[size])
 
     def close(self) -> None:
-        for session in itertools.chain.from_iterable(self._open.values()):
+        for session in itertools.chain.from_iterable(self._by_size.values()):
             session.close()
-        self._open.clear()
+        self._by_size.clear()
 
 
 class InZooKeeper:

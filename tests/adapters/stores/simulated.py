@@ -1,4 +1,4 @@
-"""The simulation's record store, for the contract suite of the real ones."""
+"""Adapts the simulation's record store to the contract tests of the real stores."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from etcdmesos.statemachine.ports import ErasableStore
 
 
 class InSimulation:
-    """The simulation's record store, each call of which is given the virtual time it takes."""
+    """Storage for one record in the simulated ZooKeeper."""
 
     def __init__(self, _folder: Path, _sessions: object) -> None:
         self._clock = Clock()
@@ -54,7 +54,7 @@ class InSimulation:
 
 
 class _InVirtualTime:
-    """A store whose callers wait: as one moment of theirs, virtual time passes until it answers."""
+    """A blocking wrapper of the simulated store, which itself uses callbacks."""
 
     def __init__(self, store: ZooKeeperRecord, clock: Clock, lock: threading.Lock) -> None:
         self._store = store
@@ -62,28 +62,29 @@ class _InVirtualTime:
         self._lock = lock
 
     def load(self) -> Record | None:
-        record: Record | None = self._answer(self._store.load)
+        record: Record | None = self._run_to_completion(self._store.load)
         return record
 
     def save(self, record: Record, /) -> None:
-        self._answer(partial(self._store.save, record))
+        self._run_to_completion(partial(self._store.save, record))
 
     def delete(self) -> None:
-        self._answer(self._store.delete)
+        self._run_to_completion(self._store.delete)
 
     def put_aside(self) -> str:
-        name: str = self._answer(self._store.put_aside)
+        name: str = self._run_to_completion(self._store.put_aside)
         return name
 
     def close(self) -> None:
         self._store.close()
 
-    def _answer(self, ask: Callable[[Callable[[Any], None]], None]) -> Any:
-        answers: list[Any] = []
+    def _run_to_completion(self, operation: Callable[[Callable[[Any], None]], None]) -> Any:
+        """Start `operation`, advance virtual time until it finishes, and return or raise."""
+        results: list[Any] = []
         with self._lock:
-            ask(answers.append)
-            self._clock.run_while(lambda: not answers, self._clock.now + 60.0)
-        (answer,) = answers
-        if isinstance(answer, StoreError):
-            raise answer
-        return answer
+            operation(results.append)
+            self._clock.run_while(lambda: not results, self._clock.now + 60.0)
+        (result,) = results
+        if isinstance(result, StoreError):
+            raise result
+        return result

@@ -1,4 +1,4 @@
-"""The record in a file: what only a file can suffer."""
+"""Tests of the record store's behaviour and failures that are specific to files."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ while True:
 
 @contextmanager
 def program(text: str, folder: Path) -> Iterator[subprocess.Popen[str]]:
-    """A process that has said its first line; killed at the end, if it still runs."""
+    """Run the Python code `text`, yield its process once it prints a line, and then kill it."""
     command = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-c", text, str(folder)]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -80,7 +80,7 @@ def store(tmp_path: Path) -> FileStore:
 
 @pytest.fixture
 def nobody(tmp_path: Path) -> Iterator[None]:
-    """The tests' folder belongs to, and the test runs as, somebody whom permissions bind."""
+    """Run the test as a non-root owner of `tmp_path`, so that permissions apply."""
     if os.geteuid() != 0:
         yield
         return
@@ -108,8 +108,7 @@ def test_the_layout_is_what_the_manual_says(store: FileStore, tmp_path: Path) ->
     assert sorted(p.name for p in folder.iterdir()) == ["record.json", "record.lock"]
 
 
-def test_modes_hold_under_any_umask_and_over_what_was_there(tmp_path: Path) -> None:
-    """Neither a generous umask nor an older folder or file leaves the record open to others."""
+def test_the_record_is_private_despite_the_umask_and_existing_files(tmp_path: Path) -> None:
     folder = tmp_path / "etcd-test"
     folder.mkdir(mode=0o755)
     (folder / "record.json.new").write_text("left by a crash")
@@ -163,13 +162,13 @@ def test_a_child_process_does_not_inherit_the_lock(tmp_path: Path) -> None:
         child.wait()
 
 
-def test_killed_at_any_moment_a_whole_record_is_left(store: FileStore, tmp_path: Path) -> None:
-    """kill -9 amid saves: the file holds one whole record, never an older one than before."""
+def test_a_kill_during_saves_leaves_a_complete_record(store: FileStore, tmp_path: Path) -> None:
+    """The record is never older than one that was read before the kill."""
     sequence = 0
     for _ in range(15):
         with program(WRITER, tmp_path) as writer:
             until(lambda: sequence_in(store) > sequence, "it saves")  # noqa: B023
-            time.sleep(random.uniform(0.0, 0.03))  # The moment of the kill is the test.
+            time.sleep(random.uniform(0.0, 0.03))  # Kill at a random moment.
             sequence = sequence_in(store)
             writer.kill()
             writer.wait()
@@ -184,7 +183,6 @@ def sequence_in(store: FileStore) -> int:
 
 
 def test_a_write_that_fails_midway_leaves_the_old_record(store: FileStore, tmp_path: Path) -> None:
-    """When the disk takes only a part, the error names the file and the old record stands."""
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100, before[1]))
     try:
@@ -199,8 +197,8 @@ def test_a_write_that_fails_midway_leaves_the_old_record(store: FileStore, tmp_p
 
 
 @pytest.mark.usefixtures("nobody")
-def test_missing_permissions_are_told_with_the_path(tmp_path: Path) -> None:
-    """No permission is no empty record: unavailable, with path and reason."""
+def test_a_permission_error_is_reported_with_the_path(tmp_path: Path) -> None:
+    """It must not be mistaken for an absent record."""
     store = FileStore(tmp_path, "etcd-test")
     store.save(RECORD)
     folder = tmp_path / "etcd-test"
@@ -237,8 +235,10 @@ def test_a_rename_that_may_not_be_durable_is_unknown(tmp_path: Path) -> None:
     assert store.load() == NEXT
 
 
-def test_a_folder_that_is_gone_is_not_an_empty_one(store: FileStore, tmp_path: Path) -> None:
-    """Removed or unmounted under a running scheduler: unavailable, and no new cluster."""
+def test_a_vanished_folder_makes_the_store_unavailable_not_empty(
+    store: FileStore, tmp_path: Path
+) -> None:
+    """An empty store would make the scheduler bootstrap a new cluster."""
     (tmp_path / "etcd-test").rename(tmp_path / "elsewhere")
     with pytest.raises(StoreUnavailable, match=r"etcd-test is gone"):
         store.load()
@@ -246,7 +246,9 @@ def test_a_folder_that_is_gone_is_not_an_empty_one(store: FileStore, tmp_path: P
         store.save(NEXT)
 
 
-def test_a_record_that_somebody_copied_back_is_a_conflict(store: FileStore, tmp_path: Path) -> None:
+def test_saving_over_a_manually_restored_record_is_a_conflict(
+    store: FileStore, tmp_path: Path
+) -> None:
     """An operator's copy of an older record is noticed, whatever version it carries."""
     file = tmp_path / "etcd-test" / "record.json"
     older = file.read_bytes()
@@ -259,15 +261,14 @@ def test_a_record_that_somebody_copied_back_is_a_conflict(store: FileStore, tmp_
 @pytest.mark.parametrize(
     "damage", [b"", b"{", b"null", b'{"record": {}}', b"[" * 100_000, b'{"version": 1}']
 )
-def test_damage_is_told_with_the_path(store: FileStore, tmp_path: Path, damage: bytes) -> None:
-    """An operator learns which file to look at."""
+def test_damage_is_reported_with_the_path(store: FileStore, tmp_path: Path, damage: bytes) -> None:
     (tmp_path / "etcd-test" / "record.json").write_bytes(damage)
     with pytest.raises(RecordUnreadable, match=r"record\.json is damaged"):
         store.load()
 
 
 def test_a_symbolic_link_is_not_written_through(store: FileStore, tmp_path: Path) -> None:
-    """Nobody can have us overwrite another file by a link where the new record is written."""
+    """A link at the temporary file's path must not cause another file to be overwritten."""
     victim = tmp_path / "victim"
     victim.write_text("precious")
     (tmp_path / "etcd-test" / "record.json.new").symlink_to(victim)
@@ -280,14 +281,13 @@ def test_a_symbolic_link_is_not_written_through(store: FileStore, tmp_path: Path
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b"])
-def test_a_framework_name_that_is_no_folder_name_is_refused(name: str, tmp_path: Path) -> None:
-    """No name escapes from the path given."""
+def test_a_framework_name_that_is_not_a_folder_name_is_refused(name: str, tmp_path: Path) -> None:
+    """A name must not lead outside the configured path."""
     with pytest.raises(BadUsage, match="not a valid name for a folder"):
         FileStore(tmp_path, name)
 
 
-def test_file_urls() -> None:
-    """file:///path, also with what URLs escape; anything else is refused with the URL."""
+def test_only_absolute_local_file_urls_are_accepted() -> None:
     assert directory_of("file:///var/lib/etcd%20mesos") == Path("/var/lib/etcd mesos")
     for url in ("file://host/path", "file:relative", "zk://h/p", "/path", "file:///a?b"):
         with pytest.raises(BadUsage, match="not a"):

@@ -1,4 +1,4 @@
-"""Where the history is kept: in files and in a real ZooKeeper alike."""
+"""Tests of the history store, in files and in a real ZooKeeper."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[HistorySto
 
 
 def test_pieces_are_written_read_and_removed(store: HistoryStore) -> None:
-    """What is not there is empty, and may be removed."""
+    """A missing piece reads as empty, and removing it is not an error."""
     assert store.names() == []
     assert store.read("1") == b""
     store.remove("1")
@@ -44,8 +44,7 @@ def test_pieces_are_written_read_and_removed(store: HistoryStore) -> None:
     assert store.names() == []
 
 
-def test_one_that_fails_says_where(tmp_path: Path) -> None:
-    """As the record's store does."""
+def test_a_failed_write_names_the_path(tmp_path: Path) -> None:
     (tmp_path / "etcd-test").mkdir()
     (tmp_path / "etcd-test" / "history").write_text("in the way")
     store = FileHistory(tmp_path, "etcd-test")

@@ -1,4 +1,4 @@
-"""What agents were given last is kept beside what they are given now."""
+"""Earlier sets of the programs that agents fetch are archived next to the current set."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def kept(folder: Path, files: dict[str, Path]) -> list[str]:
 
 
 def test_the_last_sets_are_kept(tmp_path: Path) -> None:
-    """Newest first, without the present one; the same programs again are no other set."""
+    """They are listed newest first, without the current one.  Identical sets count once."""
     folder = tmp_path / "programs"
     assert kept(folder, program(tmp_path, "1")) == []
     assert kept(folder, program(tmp_path, "1")) == []
@@ -37,8 +37,7 @@ def test_the_last_sets_are_kept(tmp_path: Path) -> None:
     assert len(list(folder.iterdir())) == SETS_TO_KEEP
 
 
-def test_a_program_stays_executable(tmp_path: Path) -> None:
-    """And what becomes of the original does not matter."""
+def test_an_archived_program_stays_executable_and_outlives_its_original(tmp_path: Path) -> None:
     first = program(tmp_path, "1")
     archive_programs(tmp_path / "programs", first)
     first["etcd"].unlink()
@@ -46,8 +45,7 @@ def test_a_program_stays_executable(tmp_path: Path) -> None:
     assert os.access(old / "etcd", os.X_OK)
 
 
-def test_a_folder_that_cannot_be_used(tmp_path: Path) -> None:
-    """It is named, with the reason."""
+def test_an_unusable_archive_folder_is_named_in_the_error(tmp_path: Path) -> None:
     files = program(tmp_path, "1")
     with pytest.raises(Unavailable, match="etcd-of-mine"):
         archive_programs(files["etcd"], files)

@@ -1,4 +1,4 @@
-"""The record in ZooKeeper: what only a store behind a network can suffer, on real servers."""
+"""Tests of the record store's behaviour and network failures on real ZooKeeper servers."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ NEXT = evolve(RECORD, epoch=1)
 LAST = evolve(RECORD, epoch=2)
 TIMEOUT = 4.0
 LONG = 10.0
-"""Session's time-out of those who are to notice something long before half of it is over."""
+"""The session timeout for tests that expect a result well before half of it has passed."""
 
 
 class Scheduler:
-    """One scheduler's session and store, behind a line of its own."""
+    """One scheduler's session and store, on a connection that the test can cut or freeze."""
 
     def __init__(
         self, servers: real_zookeeper.ZooKeeperServers, path: str, timeout: float = TIMEOUT
@@ -120,8 +120,8 @@ def test_the_layout_is_what_the_manual_says(one: Scheduler, path: str) -> None:
     assert read(one.session, f"{path}/etcd-test/framework_id") == b"fw-2"
 
 
-def test_the_framework_id_may_be_there_before(one: Scheduler, path: str) -> None:
-    """A record that an operator removed, its framework id left: a first save works."""
+def test_a_first_save_overwrites_a_leftover_framework_id(one: Scheduler, path: str) -> None:
+    """An operator may delete the record and leave framework_id behind."""
     one.store.load()
     one.store.save(evolve(RECORD, framework_id="fw-1"))
     one.session.ask(lambda client: client.delete_async(f"{path}/etcd-test/record"))
@@ -132,8 +132,7 @@ def test_the_framework_id_may_be_there_before(one: Scheduler, path: str) -> None
 
 
 def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler, before_commit) -> None:
-    """Frozen after the request went out: unknown within the limit; read again, it was written,
-    and one's own write is no conflict."""
+    """Reloading shows that the write succeeded, and the next save does not conflict with it."""
     one.store.load()
     one.store.save(RECORD)
     before_commit(one.line.freeze_answers)
@@ -177,12 +176,10 @@ def test_a_write_cut_off_is_unknown_at_once(
     patient.store.save(LAST)
 
 
-def test_a_write_that_never_arrives_is_unknown_and_stays_away(
+def test_a_write_that_never_arrives_is_unknown_and_never_appears_later(
     one: Scheduler, other: Scheduler, before_commit
 ) -> None:
-    """What was held back before it reached a server never appears once the record was read again
-    by anybody's later session; and saving on without reading is a conflict or works, never both.
-    """
+    """The writer still gets a conflict if another session saves first."""
     one.store.load()
     one.store.save(RECORD)
     before_commit(one.line.freeze)
@@ -201,7 +198,7 @@ def test_a_write_that_never_arrives_is_unknown_and_stays_away(
 
 
 def test_without_a_connection_nothing_is_written(one: Scheduler) -> None:
-    """Cut off: a save is refused at once, as not written; a load says so after its limit."""
+    """A save fails at once.  A load fails after its timeout."""
     one.store.load()
     one.store.save(RECORD)
     one.line.cut()
@@ -217,12 +214,11 @@ def test_without_a_connection_nothing_is_written(one: Scheduler) -> None:
 
 
 def test_a_load_waits_for_the_connection(one: Scheduler) -> None:
-    """The first load of a scheduler that just started needs no luck."""
+    """A scheduler's first load may come before its session is connected."""
     assert one.store.load() is None
 
 
-def test_a_session_that_expired_is_followed_by_another(one: Scheduler) -> None:
-    """Away for longer than the session lasts: the record is read and written all the same."""
+def test_the_store_works_in_a_new_session_after_the_old_one_expires(one: Scheduler) -> None:
     one.store.load()
     one.store.save(RECORD)
     before = one.session.session_id
@@ -241,7 +237,6 @@ def test_a_session_that_expired_is_followed_by_another(one: Scheduler) -> None:
 
 
 def test_a_wiped_path_is_a_conflict_and_then_empty(one: Scheduler, path: str) -> None:
-    """Removed under a running scheduler: nothing is written over it; read again, there is none."""
     one.store.load()
     one.store.save(RECORD)
     for znode in ("record", "framework_id", ""):
@@ -316,8 +311,8 @@ def test_a_record_whose_acl_forbids_children_is_saved(one: Scheduler, path: str)
     assert one.store.load() == NEXT
 
 
-def test_a_record_that_is_too_large_is_refused_in_words(one: Scheduler) -> None:
-    """A server would drop the connection, and the save be unknown for ever."""
+def test_an_oversized_record_is_refused_with_its_size_and_the_limit(one: Scheduler) -> None:
+    """The server would drop the connection, so every save would have an unknown outcome."""
     one.store.load()
     one.store.save(evolve(RECORD, cluster_name="x" * (RECORD_BYTES_MAX - 2000)))
     with pytest.raises(StoreUnavailable, match=r"has \d+ bytes, but ZooKeeper accepts at most \d+"):
@@ -325,10 +320,10 @@ def test_a_record_that_is_too_large_is_refused_in_words(one: Scheduler) -> None:
     one.store.save(NEXT)
 
 
-def test_who_authenticated_writes_and_everybody_reads(
+def test_only_the_authenticated_owner_writes_but_anyone_reads(
     servers: real_zookeeper.ZooKeeperServers, path: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Digest authentication: others can read the record but not write it; no password in a log."""
+    """The password appears in no log or error."""
     caplog.set_level(logging.DEBUG)
     plain = ZooKeeperUrl.parse(servers.url(path))
     sessions = [
@@ -353,8 +348,7 @@ def test_who_authenticated_writes_and_everybody_reads(
             session.close()
 
 
-def test_a_closed_session_is_no_connection(one: Scheduler) -> None:
-    """Closed by its owner: both calls end at once, and say so."""
+def test_load_and_save_fail_once_the_session_is_closed(one: Scheduler) -> None:
     one.store.load()
     one.session.close()
     with pytest.raises(StoreUnavailable, match="session is closed"):
@@ -363,8 +357,7 @@ def test_a_closed_session_is_no_connection(one: Scheduler) -> None:
         one.store.save(RECORD)
 
 
-def test_a_killed_server_has_what_was_confirmed(tmp_path: Path, path: str) -> None:
-    """kill -9 and start: the record is there, and the session as well."""
+def test_the_record_and_the_session_survive_a_server_restart(tmp_path: Path, path: str) -> None:
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
         scheduler = Scheduler(servers, path, LONG)
         try:
@@ -383,8 +376,7 @@ def test_a_killed_server_has_what_was_confirmed(tmp_path: Path, path: str) -> No
 
 
 def test_no_confirmed_write_is_lost_with_the_leading_server(tmp_path: Path, path: str) -> None:
-    """The ensemble's leader is killed amid saves: whatever was confirmed is there, saves that were
-    not are unknown or refused, never conflicts, and the next leader takes more."""
+    """Saves during the failover may be unknown or refused, but they never conflict."""
     with real_zookeeper.zookeeper(3, tmp_path / "zk") as servers:
         url = ZooKeeperUrl.parse(servers.url(path))
         session = ZooKeeperSession(url, timeout_seconds=LONG)
@@ -422,7 +414,7 @@ def loaded(store: ZooKeeperStore) -> bool:
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\nb"])
-def test_a_framework_name_that_is_no_znode_is_refused(one: Scheduler, name: str) -> None:
-    """No name escapes from the path given."""
+def test_a_framework_name_that_is_not_a_znode_name_is_refused(one: Scheduler, name: str) -> None:
+    """A name must not lead outside the configured path."""
     with pytest.raises(BadUsage):
         ZooKeeperStore(one.session, "/path", name)

@@ -1,4 +1,4 @@
-"""The election, on real servers: who may act, who is told of it, and when it ends."""
+"""Tests of the schedulers' leader election on real ZooKeeper servers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.real
 
 TIMEOUT = 3.0
 LONG = 10.0
-"""Where what is tested comes long before the session's end, or is to."""
+"""The session timeout for tests in which the session must not expire."""
 
 HOLDER = """
 import sys, threading
@@ -49,7 +49,7 @@ threading.Event().wait(120)
 
 
 class Scheduler:
-    """One contender, behind a line of its own; `told` is what all of them were told, in order."""
+    """A contender on its own breakable connection.  `told` collects all contenders' events."""
 
     def __init__(
         self,
@@ -78,7 +78,6 @@ class Scheduler:
         self.election.start()
 
     def next(self) -> Event:
-        """The next event."""
         try:
             return self.events.get(timeout=LIMIT)
         except queue.Empty:
@@ -110,7 +109,7 @@ class Stand:
         return made
 
     def last_two(self) -> list[tuple[str, type[Event]]]:
-        """Who was told what last, in order."""
+        """Return the recipient and type of the last two events."""
         return [(name, type(event)) for name, event in self.told[-2:]]
 
     def close(self) -> None:
@@ -137,8 +136,7 @@ def seen(name: str) -> LeaderSeen:
     return LeaderSeen(holder=f"{name}, process 17, admin {name}:23400")
 
 
-def test_the_first_holds_and_the_others_know_it(stand: Stand) -> None:
-    """One acts; the rest stand by, name it, and take over in the order in which they came."""
+def test_the_first_contender_leads_and_standbys_take_over_in_order(stand: Stand) -> None:
     one = stand.scheduler("one")
     assert one.next() == LeadershipGained()
     two = stand.scheduler("two")
@@ -151,8 +149,8 @@ def test_the_first_holds_and_the_others_know_it(stand: Stand) -> None:
     assert one.events.empty()
 
 
-def test_a_holder_that_ends_in_order_is_followed_at_once(stand: Stand) -> None:
-    """Closing the session removes the place: nobody waits for a time-out."""
+def test_a_leader_that_shuts_down_cleanly_is_replaced_at_once(stand: Stand) -> None:
+    """Closing the session deletes the election znode, so the standby waits for no timeout."""
     one = stand.scheduler("one", LONG)
     one.next()
     two = stand.scheduler("two", LONG)
@@ -164,11 +162,8 @@ def test_a_holder_that_ends_in_order_is_followed_at_once(stand: Stand) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
-def test_a_holder_that_is_killed_or_paused_is_followed(
-    stand: Stand, number: signal.Signals
-) -> None:
-    """The session of a process that says nothing expires; one that was merely paused knows, as
-    soon as it goes on, that it leads no more."""
+def test_a_killed_or_paused_leader_is_replaced(stand: Stand, number: signal.Signals) -> None:
+    """A paused leader learns as soon as it resumes that it may no longer act."""
     command = [sys.executable, "-c", HOLDER, stand.servers.url(stand.path), str(TIMEOUT)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as holder:
         try:
@@ -188,9 +183,7 @@ def test_a_holder_that_is_killed_or_paused_is_followed(
             holder.kill()
 
 
-def test_a_frozen_connection_suspends_and_then_loses_within_the_time_out(stand: Stand) -> None:
-    """Nothing comes back any more: suspended early enough, lost no later than anybody else can be
-    elected, and the other one gains."""
+def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(stand: Stand) -> None:
     one = stand.scheduler("one")
     one.next()
     two = stand.scheduler("two")
@@ -206,9 +199,8 @@ def test_a_frozen_connection_suspends_and_then_loses_within_the_time_out(stand: 
     assert one.next() == seen("two")
 
 
-def test_what_zookeeper_grants_counts_and_not_what_was_asked_for(tmp_path: Path) -> None:
-    """A server ends the session sooner than we asked for: the leadership is given up before the
-    next one has it."""
+def test_a_leader_uses_the_granted_timeout_if_it_is_shorter_than_requested(tmp_path: Path) -> None:
+    """The leader must step down before its successor is elected."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=150) as servers:
         stand = Stand(servers)
         try:
@@ -226,8 +218,8 @@ def test_what_zookeeper_grants_counts_and_not_what_was_asked_for(tmp_path: Path)
             stand.close()
 
 
-def test_a_session_that_outlives_what_was_asked_for_is_given_up_in_time(tmp_path: Path) -> None:
-    """Granted more, a holder goes by what it asked for: the others only wait a little longer."""
+def test_a_leader_uses_the_requested_timeout_if_more_was_granted(tmp_path: Path) -> None:
+    """That is safe: the standbys only wait a little longer."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=1500) as servers:
         stand = Stand(servers)
         try:
@@ -243,8 +235,7 @@ def test_a_session_that_outlives_what_was_asked_for_is_given_up_in_time(tmp_path
             stand.close()
 
 
-def test_a_short_interruption_suspends_and_ends(stand: Stand) -> None:
-    """Connected again in the same session: the leadership goes on, and nobody else had it."""
+def test_a_short_interruption_only_suspends_the_leadership(stand: Stand) -> None:
     one = stand.scheduler("one", LONG)
     one.next()
     two = stand.scheduler("two", LONG)
@@ -258,9 +249,8 @@ def test_a_short_interruption_suspends_and_ends(stand: Stand) -> None:
     assert two.events.empty()
 
 
-def test_a_session_that_the_server_ended_is_lost(stand: Stand) -> None:
-    """Cut off beyond the time-out: lost by our own clock; back again, another session stands at the
-    end of the queue."""
+def test_a_leader_whose_session_expired_returns_as_a_standby(stand: Stand) -> None:
+    """The leader steps down by its own clock, and rejoins at the end of the queue."""
     one = stand.scheduler("one")
     one.next()
     one.line.cut()
@@ -275,8 +265,7 @@ def test_a_session_that_the_server_ended_is_lost(stand: Stand) -> None:
     assert one.next() == seen("two")
 
 
-def test_a_place_that_somebody_removed_is_lost_and_taken_again(stand: Stand) -> None:
-    """An operator's hand in the queue: no two act, and nobody stands outside for ever."""
+def test_a_leader_whose_znode_is_deleted_steps_down_and_contends_again(stand: Stand) -> None:
     one = stand.scheduler("one")
     one.next()
     path = f"{stand.path}/election"
@@ -287,9 +276,7 @@ def test_a_place_that_somebody_removed_is_lost_and_taken_again(stand: Stand) -> 
     assert one.next() == LeadershipGained()
 
 
-def test_a_holder_survives_the_restart_of_the_server(tmp_path: Path) -> None:
-    """ZooKeeper is away for longer than the time-out: lost; when it is back, with its sessions,
-    somebody acts again."""
+def test_leadership_is_regained_after_a_long_zookeeper_outage(tmp_path: Path) -> None:
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
         stand = Stand(servers)
         try:
@@ -304,9 +291,7 @@ def test_a_holder_survives_the_restart_of_the_server(tmp_path: Path) -> None:
             stand.close()
 
 
-def test_the_leading_server_killed(ensemble: Stand) -> None:
-    """Whatever the ensemble goes through, whoever was told to act acts again or another does, and
-    never two."""
+def test_the_leader_stays_the_same_when_zookeepers_own_leader_is_killed(ensemble: Stand) -> None:
     one, two = ensemble.scheduler("one", LONG), ensemble.scheduler("two", LONG)
     until(lambda: not one.events.empty() and not two.events.empty())
     first = {one.next(): one, two.next(): two}
@@ -315,7 +300,7 @@ def test_the_leading_server_killed(ensemble: Stand) -> None:
     ensemble.servers.leader().kill()
     ensemble.servers.wait()
     until(lambda: one.session.connected and two.session.connected)
-    # Whoever was connected to a follower may hear nothing of it at all.
+    # A client of a ZooKeeper follower may not notice the failover at all.
     time.sleep(TIMEOUT / 2)
     name = "one" if holder is one else "two"
     until(lambda: last_told(ensemble, name) == LeadershipGained(), "it acts again")
@@ -335,8 +320,8 @@ def drained(scheduler: Scheduler) -> list[Event]:
     return told
 
 
-def test_who_may_not_stand_is_told_why(stand: Stand) -> None:
-    """Once.  Others would count on a standby that never takes over."""
+def test_a_contender_denied_by_an_acl_reports_it_once_and_keeps_trying(stand: Stand) -> None:
+    """Otherwise operators would rely on a standby that can never take over."""
     url = ZooKeeperUrl.parse(stand.servers.url(stand.path))
     owner = ZooKeeperSession(url.with_credentials("etcd", "secret"))
     until(lambda: owner.connected)

@@ -38,8 +38,7 @@ def post(address: str, path: str, body: object) -> http.client.HTTPResponse:
 
 
 def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
-    """The leader fails over to another address: disconnected, found again, subscribed with the
-    same id, and the agents are there as well; and back to the first, which had become a standby."""
+    """After each failover the framework resubscribes with the same ID and gets offers."""
     url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/mesos-{uuid.uuid4().hex}"))
     session = ZooKeeperSession(url, timeout_seconds=4.0)
     detector = ZooKeeperMaster(session, url.path)
@@ -79,8 +78,7 @@ def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
 
 
 def test_masters_whose_sessions_expired_are_registered_again(tmp_path: Path) -> None:
-    """ZooKeeper was away for longer than a session lasts: afterwards somebody leads again, and
-    whoever asks the one that is found gets to the one that keeps the books."""
+    """The master that the detector then finds either leads or redirects to the leader."""
     path = f"/mesos-{uuid.uuid4().hex}"
     servers = real_zookeeper.shared(1)
     url, line = ZooKeeperUrl.parse(servers.url(path)), real_zookeeper.Line(servers.addresses)
@@ -108,7 +106,7 @@ def test_masters_whose_sessions_expired_are_registered_again(tmp_path: Path) -> 
 def subscribe(
     scheduler: MesosScheduler, events: queue.SimpleQueue[Event], framework_id: str
 ) -> Subscribed:
-    """Ask until the master takes it: one that has just begun to lead answers 503."""
+    """Subscribe until the master accepts.  A newly elected master responds with 503."""
     answers: list[Event] = []
 
     def subscribed() -> bool:
@@ -133,8 +131,9 @@ def wait_for(events: queue.SimpleQueue[Event], kind: type[Event]) -> None:
 
 
 def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: Path) -> None:
-    """Meanwhile it is taken to lead and does not answer: as with Mesos, nobody else does.  Nor does
-    it answer agents: one that asks it (the first tries go on for so long) asks its successor, too.
+    """Until then it counts as the leader, as in Mesos.
+
+    An agent that is still trying to register with it must move on to its successor.
     """
     url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/mesos-{uuid.uuid4().hex}"))
     session = ZooKeeperSession(url, timeout_seconds=4.0)
@@ -170,8 +169,7 @@ def refuses(address: str) -> bool:
 
 
 def test_masters_of_another_process_are_not_joined(tmp_path: Path) -> None:
-    """Nobody could lead both: refused in one line, and the first ones lead on.  What a process left
-    that was killed is waited for."""
+    """The two groups could not share a leader.  A killed process's znodes are waited out."""
     servers = real_zookeeper.shared(1)
     url = servers.url(f"/mesos-{uuid.uuid4().hex}")
     there = {"agents": 1, "master_port": 0, "agent_port": 0, "zk": url}
@@ -208,8 +206,9 @@ def test_masters_of_another_process_are_not_joined(tmp_path: Path) -> None:
         ({"zk": "zk://me:secret@h/mesos"}, "without credentials"),
     ],
 )
-def test_bad_options(tmp_path: Path, options: dict[str, object], said: str) -> None:
-    """Refused in one line, without what may be a password."""
+def test_bad_options_are_rejected_without_showing_a_password(
+    tmp_path: Path, options: dict[str, object], said: str
+) -> None:
     with pytest.raises(ValueError, match=said) as caught, running(tmp_path, **options):
         pass
     assert "secret" not in str(caught.value)

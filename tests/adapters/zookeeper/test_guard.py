@@ -1,4 +1,4 @@
-"""What a cluster had in ZooKeeper before its schedulers had a user, on a real server."""
+"""Tests of restricting the ACLs of znodes that were created before the scheduler had a user."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ WITHIN = 60.0
 
 @pytest.fixture
 def place():
-    """Where a cluster has its record, which was saved by nobody in particular; and that session."""
+    """Save a record anonymously, and yield the URL, its parent znode, the session and the store."""
     path = f"/guarded/{uuid.uuid4().hex}"
     address = real_zookeeper.shared(1).servers[0].address
     url = ZooKeeperUrl.parse(f"zk://{address}{path}")
@@ -48,17 +48,16 @@ def user(place):
     session.close()
 
 
-def test_a_record_of_before_is_closed_to_others(place, user) -> None:
-    """As soon as a scheduler with a user holds the cluster; everybody may still read it."""
+def test_an_authenticated_leader_makes_existing_znodes_read_only_for_others(place, user) -> None:
     url, folder, anybody, store = place
     said: queue.Queue = queue.Queue()
     guard = RecordGuard(user, folder, said.put)
-    store.save(RECORD)  # a standby leaves the holder alone
+    store.save(RECORD)  # a standby changes no ACLs
     ZooKeeperHistory(anybody, url.path, "etcd-test").write("1", b"{}")
     guard.forward_election_event(LeadershipGained())
     assert isinstance(said.get(timeout=WITHIN), LeadershipGained)
     own = ZooKeeperStore(user, url.path, "etcd-test")
-    acls = partial(KazooClient.get_acls_async, path=f"{folder}/record")  # the last one
+    acls = partial(KazooClient.get_acls_async, path=f"{folder}/record")  # restricted last
     until(lambda: len(anybody.ask(acls)[0]) > 1, "the record is closed")
     for name in ("record", "framework_id", "history/1", "new"):
         assert refused(anybody, f"{folder}/{name}")
@@ -71,7 +70,7 @@ def test_a_record_of_before_is_closed_to_others(place, user) -> None:
 
 
 def refused(session, znode) -> bool:
-    """Whether who has this session may not write there."""
+    """Return whether `session` is denied writing or creating `znode`."""
     set_it = partial(KazooClient.set_async, path=znode, value=b"x")
     make_it = partial(KazooClient.create_async, path=znode, value=b"x")
     try:
@@ -81,8 +80,7 @@ def refused(session, znode) -> bool:
     return False
 
 
-def test_what_may_not_be_closed_is_told(place, user) -> None:
-    """And that it is no more, once somebody has done so."""
+def test_a_znode_that_cannot_be_restricted_is_reported_until_it_is_gone(place, user) -> None:
     _, folder, anybody, _ = place
     without_admin = [ACL(Permissions.ALL & ~Permissions.ADMIN, ANYONE_ID_UNSAFE)]
     record = f"{folder}/record"

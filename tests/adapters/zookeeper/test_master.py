@@ -1,4 +1,4 @@
-"""Which Mesos master leads, by znodes written as Mesos writes them."""
+"""Tests of detecting the leading Mesos master from znodes in Mesos' format."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.real
 
 
 def info(port: int) -> bytes:
-    """A MasterInfo as Mesos 1.11 writes it."""
+    """Return a MasterInfo as Mesos 1.11 writes it."""
     return json.dumps(
         {
             "address": {"hostname": "master.example", "ip": "127.0.0.1", "port": port},
@@ -35,7 +35,7 @@ def info(port: int) -> bytes:
 
 
 class Masters:
-    """The masters' own session, and a detector behind a line of its own."""
+    """The masters' session, and a detector on a connection that the test can cut."""
 
     def __init__(self) -> None:
         servers = real_zookeeper.shared(1)
@@ -50,7 +50,7 @@ class Masters:
         self.detector.start()
 
     def enter(self, data: bytes, name: str = "json.info_") -> str:
-        """Another contender; returns its znode."""
+        """Register a master as a candidate, and return its znode."""
         self.session.ask(lambda client: client.exists_async("/"), wait_seconds=60.0)
         self.session.make_path(self.path)
         znode = self.session.ask(
@@ -80,7 +80,7 @@ def masters() -> Iterator[Masters]:
 
 
 def test_the_lowest_sequence_leads(masters: Masters) -> None:
-    """Each change is told; what else lies there (log replicas, older formats) is no master."""
+    """Each change is reported.  Znodes of log replicas and of older formats are ignored."""
     masters.enter(b"", name="log_replicas")
     masters.enter(b"\x0a\x01", name="info_")
     first = masters.enter(info(5050))
@@ -97,8 +97,7 @@ def test_the_lowest_sequence_leads(masters: Masters) -> None:
     assert masters.detector.leading() == "127.0.0.1:5070"
 
 
-def test_no_leader_has_a_reason(masters: Masters) -> None:
-    """Nothing there, nobody there, nonsense there: each is said."""
+def test_the_detector_says_why_it_knows_no_leader(masters: Masters) -> None:
     until(lambda: "there is nothing at" in masters.detector.why_none())
     assert masters.detector.leading() is None
     znode = masters.enter(b"{}")
@@ -122,7 +121,6 @@ def test_without_zookeeper_the_last_leader_stays(masters: Masters) -> None:
 
 
 def test_a_detector_without_zookeeper_says_so() -> None:
-    """Nobody answers at all: the reason names the servers."""
     with real_zookeeper.line(real_zookeeper.shared(1)) as line:
         line.cut()
         url = ZooKeeperUrl.parse(line.url("/mesos"))
@@ -137,19 +135,17 @@ def test_a_detector_without_zookeeper_says_so() -> None:
 @pytest.mark.parametrize(
     "data", [b"", b"[]", b"{}", b'{"address": {}}', b'{"address": {"hostname": "h h", "port": 1}}']
 )
-def test_what_is_no_address(data: bytes) -> None:
-    """Whatever a znode holds, it is no crash."""
+def test_master_info_without_a_valid_address_raises_an_expected_error(data: bytes) -> None:
     with pytest.raises((BadUsage, KeyError, TypeError, ValueError)):
         parse_master_info(data)
 
 
-def test_a_name_will_do() -> None:
-    """Without an IP address the host name is taken."""
+def test_the_host_name_is_used_if_there_is_no_ip_address() -> None:
     assert parse_master_info(b'{"address": {"hostname": "h", "port": 5050}}') == "h:5050"
 
 
 def test_masters_with_https_are_asked_by_name() -> None:
-    """Certificates are for names."""
+    """Certificates are issued for host names."""
     said = b'{"address": {"hostname": "h", "ip": "10.0.0.1", "port": 5050}}'
     assert (parse_master_info(said), parse_master_info(said, secure=True)) == (
         "10.0.0.1:5050",

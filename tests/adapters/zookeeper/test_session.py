@@ -1,4 +1,4 @@
-"""The session outlives what ends kazoo's own thread."""
+"""Tests of the ZooKeeper session: recovery from client and server failures, and TLS."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ LIMITS = Limits(total=60.0)
 
 
 class Nonsense:
-    """A server that takes every session and answers its first question out of order."""
+    """A server that accepts every session, and sends an out-of-order reply to its first request."""
 
     def __init__(self) -> None:
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -72,9 +72,8 @@ def nonsense() -> Iterator[Nonsense]:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
-def test_a_client_that_ended_is_started_again(nonsense: Nonsense) -> None:
-    """kazoo's thread ends at a reply out of order, which is a lost answer; whoever asks next has it
-    started again."""
+def test_the_next_request_restarts_a_crashed_kazoo_thread(nonsense: Nonsense) -> None:
+    """An out-of-order reply crashes kazoo's thread, and counts as a lost answer."""
     url = ZooKeeperUrl.parse(f"zk://127.0.0.1:{nonsense.port}/path")
     session = ZooKeeperSession(url, timeout_seconds=4.0)
     try:
@@ -94,7 +93,7 @@ def asked_in_vain(session: ZooKeeperSession, seconds: float = 0.2) -> bool:
     return False
 
 
-def test_a_server_that_does_not_answer_is_given_up_before_the_session_is_lost() -> None:
+def test_a_silent_server_is_abandoned_before_the_session_times_out() -> None:
     """A server that was just started may take a connection and forget about it."""
     timeout = 6.0
     with socket.create_server(("127.0.0.1", 0)) as mute:
@@ -133,7 +132,7 @@ def test_the_next_server_is_found_while_name_servers_are_silent(monkeypatch) -> 
 
 
 def test_servers_that_were_wiped_are_connected_to_again(tmp_path) -> None:
-    """They take nobody who has seen more than they have, so a process that lives on forgets it."""
+    """A server refuses a client that has seen a later zxid, so the client must reset its own."""
     with real_zookeeper.zookeeper(1, tmp_path) as servers:
         [server] = servers.servers
         session = ZooKeeperSession(ZooKeeperUrl.parse(servers.url("/path")), timeout_seconds=4.0)
@@ -153,8 +152,7 @@ def test_servers_that_were_wiped_are_connected_to_again(tmp_path) -> None:
             session.close()
 
 
-def test_a_zookeeper_with_tls(tmp_path) -> None:
-    """Who has no certificate of it is not let in."""
+def test_a_tls_session_connects_only_with_a_client_certificate(tmp_path) -> None:
     server = real_zookeeper.shared(1).servers[0]
     with tls_front(server.address, tmp_path) as front:
         url = ZooKeeperUrl.parse(f"zk://{front.address}/path")
@@ -173,7 +171,7 @@ def test_a_zookeeper_with_tls(tmp_path) -> None:
             nobody.close()
 
 
-def test_what_came_with_another_answer_over_tls_is_seen(tmp_path) -> None:
+def test_select_sees_data_that_the_tls_layer_has_buffered(tmp_path) -> None:
     """On the socket itself there is nothing more to read."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"

@@ -1,4 +1,4 @@
-"""What a library says at every attempt is read once."""
+"""A message that a library repeats on every retry is logged only once."""
 
 from __future__ import annotations
 
@@ -21,10 +21,9 @@ def logger() -> Iterator[logging.Logger]:
     logger.removeFilter(told)
 
 
-def test_an_outage_of_hours_is_a_few_lines(
+def test_a_repeated_message_is_logged_once_per_outage(
     logger: logging.Logger, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """And the next one, after it was over, is told again."""
     with caplog.at_level(logging.INFO):
         for _ in range(1000):
             logger.info("Connecting")
@@ -43,10 +42,9 @@ def test_an_outage_of_hours_is_a_few_lines(
     ]
 
 
-def test_what_is_remembered_is_bounded(
+def test_the_number_of_remembered_messages_is_bounded(
     logger: logging.Logger, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Texts that are new each time are all told, and do not pile up."""
     with caplog.at_level(logging.INFO):
         for number in range(3 * MAX_TRACKED_MESSAGES):
             logger.info("session %d", number)

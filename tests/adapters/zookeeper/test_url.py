@@ -12,7 +12,7 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl, describe_zk_error
 from etcdmesos.errors import BadUsage
 
 
-def test_what_a_url_means() -> None:
+def test_a_url_is_parsed_and_normalized() -> None:
     """Several servers, the default port, IPv6, a path without its last slash."""
     url = ZooKeeperUrl.parse("zk://h1:2181, h2,[::1]:3/etcd/mesos/")
     assert url.hosts == ("h1:2181", "h2:2181", "[::1]:3")
@@ -51,8 +51,7 @@ def test_credentials_are_masked() -> None:
         "zk://me:@h1/path",
     ],
 )
-def test_what_is_refused(text: str) -> None:
-    """One line each."""
+def test_a_malformed_url_is_rejected_in_one_line(text: str) -> None:
     with pytest.raises(BadUsage) as caught:
         ZooKeeperUrl.parse(text)
     assert "\n" not in str(caught.value)
@@ -62,22 +61,21 @@ def test_what_is_refused(text: str) -> None:
     "text", ["zk://me:top/secret@h1/path", "zk://me:topsecret@h1", "zk//me:topsecret@h1/path"]
 )
 def test_a_refusal_shows_no_password(text: str) -> None:
-    """Not even when a slash in the password is what is wrong."""
+    """This holds even if the error is a slash in the password."""
     with pytest.raises(BadUsage) as caught:
         ZooKeeperUrl.parse(text)
     assert "secret" not in str(caught.value)
 
 
-def test_who_shares_a_session() -> None:
-    """The same servers in any order and the same user; the path does not matter."""
+def test_urls_with_the_same_servers_and_user_share_a_session() -> None:
     one = ZooKeeperUrl.parse("zk://h1,h2/etcd")
     assert one.same_session(ZooKeeperUrl.parse("zk://h2:2181,h1/mesos"))
     assert not one.same_session(ZooKeeperUrl.parse("zk://h1/mesos"))
     assert not one.same_session(one.with_credentials("me", "secret"))
 
 
-def test_an_older_kazoo_will_do() -> None:
-    """Applications share it: 2.10 does not know everything that ZooKeeper may answer."""
+def test_the_library_imports_with_an_older_kazoo() -> None:
+    """An application may use kazoo 2.10, which lacks one of the exception classes."""
     older = "import kazoo.exceptions as known; del known.SessionClosedRequireSaslError"
     program = f"{older}; from etcdmesos import discovery"
     assert subprocess.run([sys.executable, "-c", program]).returncode == 0
