@@ -28,9 +28,9 @@ def measure(etcd: Path, minutes: float) -> tuple[list[str], list[str]]:
     """Return the requests of one backup, and those of the `minutes` after it."""
     with (
         tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name,
-        stand.block_of_ports() as block,
+        stand.block_of_ports() as first_port,
         memory_s3.running(delay=0.0) as bucket,
-        stand.mesos(folder := Path(name), MEMBERS, block) as mesos,
+        stand.mesos(folder := Path(name), MEMBERS, first_port) as mesos,
     ):
         (folder / "key").touch(0o600)
         (folder / "key").write_text("key:secret")
@@ -38,24 +38,26 @@ def measure(etcd: Path, minutes: float) -> tuple[list[str], list[str]]:
         flags = [credentials, "-backup-url=s3://bucket/etcd", "-backup-drill-interval=0"]
         flags += [f"-backup-s3-endpoint=http://127.0.0.1:{bucket.server_port}"]
         flags += [stand.token_flag(folder)]
-        with stand.scheduler(mesos, etcd, MEMBERS, folder, block, *flags) as admin:
-            run = Run(bucket, admin, credentials, show_requests=False)
-            member = run.healthy()[0]
-            stand.until(lambda: stand.get(admin, "/v1/backups").get("backups"), "a backup", POLL)
+        with stand.scheduler(mesos, etcd, MEMBERS, folder, first_port, *flags) as admin_port:
+            run = Run(bucket, admin_port, credentials, show_requests=False)
+            member = run.healthy_members()[0]
+            stand.until(
+                lambda: stand.get(admin_port, "/v1/backups").get("backups"), "a backup", POLL
+            )
             run.await_segment(put(member))
             run.await_pause()
 
             bucket.requests.clear()
-            stand.ctl(admin, folder, "backup", "now", "-wait").check_returncode()
+            stand.ctl(admin_port, folder, "backup", "now", "-wait").check_returncode()
             run.await_pause()
-            of_backup = list(bucket.requests)
+            backup_requests = list(bucket.requests)
 
             bucket.requests.clear()
             end = time.monotonic() + 60 * minutes
             while time.monotonic() < end:
                 put(member)
                 time.sleep(0.2)
-            return of_backup, list(bucket.requests)
+            return backup_requests, list(bucket.requests)
 
 
 def count_by_kind(requests: Sequence[str]) -> Counter[str]:
@@ -69,11 +71,11 @@ def main() -> None:
     parser.add_argument("-requests", action="store_true", help="print every request")
     parser.add_argument("etcd", type=Path)
     options = parser.parse_args()
-    of_backup, between_backups = measure(options.etcd.resolve(), options.minutes)
+    backup_requests, between_backups = measure(options.etcd.resolve(), options.minutes)
     if options.requests:
-        print("backup", *of_backup, sep="\n    ")
+        print("backup", *backup_requests, sep="\n    ")
         print("between backups", *between_backups, sep="\n    ")
-    per_backup = count_by_kind(of_backup)
+    per_backup = count_by_kind(backup_requests)
     between = count_by_kind(between_backups)
     print(f"{'':8}{'per backup':>12}{'per minute':>12}{'per month':>12}")
     for kind in sorted(per_backup | between):

@@ -1,16 +1,16 @@
-"""What the change log costs clients, and how long a restore with it takes.
+"""Measures how much the change log slows clients down, and how long a restore with it takes.
 
     python bench/change_log.py [-only writes|restore] [-runs 3] ETCD …
 
 Writes: 16 clients put values of 256 bytes into three members as fast as they can, for -seconds.
-Each run uses a new cluster with the change log, and one with `-change-log-interval=0` as the floor.
+Each run uses a new cluster with the change log, and a baseline with `-change-log-interval=0`.
 Both have a backup in a folder.  A run counts only if its last write reaches the log.
 
 Restore: a folder holds etcd's snapshot of -mebibytes, in values of 1 KiB, and a log of -revisions.
 Each revision changes one key: 8 of 10 put 256 bytes, one does so with a lease, and one deletes.
-Ours finds the end of the log, fetches snapshot and segments, writes the new snapshot, and runs
-`etcdutl snapshot restore` on it.  The floor is that last step alone.  Memory is the peak RSS of the
-process that does the other steps.  Then all of this is repeated at ten times the size.
+"ours" finds the end of the log, fetches snapshot and segments, writes the new snapshot, and runs
+`etcdutl snapshot restore` on it.  The baseline ("floor") is that last step alone.  Memory is the
+peak RSS of the process that does the other steps.  All of this is repeated at ten times the size.
 """
 
 from __future__ import annotations
@@ -43,15 +43,20 @@ from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.change_log.model import SEGMENT_BYTES
 
-NAME, CLUSTER_ID, TAKEN_AT = "20261122T204500Z-0a0b0c0d-g1-e1", "00000000000000c1", 1795380300.0
-CLIENTS, MEMBERS = 16, 3
-PUT_BYTES, SNAPSHOT_VALUE_BYTES = 256, 1024
-PER_TRANSACTION = 128
-LIMIT = 600.0
+BACKUP_NAME = "20261122T204500Z-0a0b0c0d-g1-e1"
+CLUSTER_ID = "00000000000000c1"
+TAKEN_AT = 1795380300.0
+CLIENTS = 16
+MEMBERS = 3
+PUT_BYTES = 256
+SNAPSHOT_VALUE_BYTES = 1024
+PUTS_PER_TRANSACTION = 128
+TIMEOUT_SECONDS = 600.0
 
 
 def channel_to(address: str):
-    """A gRPC channel.  The process whose memory is measured does not import grpc."""
+    """Open a gRPC channel."""
+    # Imported here, so that the process whose memory is measured does not load grpc.
     import grpc
 
     return grpc.insecure_channel(address, (("grpc.enable_http_proxy", 0),))
@@ -61,67 +66,79 @@ def channel_to(address: str):
 
 
 def write_until(address: str, client: int, end: float) -> tuple[int, int]:
-    """How many puts were acknowledged, and the revision of the last one."""
+    """Write until the time `end`, and return the number of puts and the last revision."""
     with channel_to(address) as channel:
-        put, value = channel.unary_unary("/etcdserverpb.KV/Put"), os.urandom(PUT_BYTES)
+        put = channel.unary_unary("/etcdserverpb.KV/Put")
+        value = os.urandom(PUT_BYTES)
         requests = [encoded({1: b"/%d/%d" % (client, n), 2: value}) for n in range(100)]
         for count, request in enumerate(itertools.cycle(requests), 1):
-            answer = put(request, LIMIT)
+            response = put(request, TIMEOUT_SECONDS)
             if time.monotonic() > end:
-                return count, Message(answer).parts(1)[0].number(3)
+                # The field numbers select header.revision of the PutResponse.
+                return count, Message(response).parts(1)[0].number(3)
     raise AssertionError
 
 
-def write(addresses: Sequence[str], seconds: float) -> tuple[int, int]:
-    """The same for all clients together."""
+def write_concurrently(addresses: Sequence[str], seconds: float) -> tuple[int, int]:
+    """Run all clients for `seconds`, and return the number of puts and the highest revision."""
     end = time.monotonic() + seconds
     with ThreadPoolExecutor(CLIENTS) as pool:
-        started = [
+        futures = [
             pool.submit(write_until, addresses[n % len(addresses)], n, end) for n in range(CLIENTS)
         ]
-    counts, revisions = zip(*(one.result() for one in started), strict=True)
+    counts, revisions = zip(*(future.result() for future in futures), strict=True)
     return sum(counts), max(revisions)
 
 
-def logged(target: Path) -> int:
-    """The last revision in any segment."""
+def last_logged_revision(target: Path) -> int:
+    """Return the highest revision in any segment below `target`, or 0."""
     extents = (Extent.from_file_name(path.name) for path in target.rglob(f"*{SEGMENT_SUFFIX}"))
     return max((extent.last for extent in extents if extent), default=0)
 
 
 def throughput(etcd: Path, seconds: float, *, with_log: bool) -> tuple[float, float]:
-    """Writes per second, and the share of a core that the scheduler used."""
-    with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as block:
+    """Measure a new cluster's writes per second, and the share of a core that its scheduler
+    uses."""
+    with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as first_port:
         folder, target = Path(name), Path(name) / "backups"
         target.mkdir()
         flags = [f"-backup-url=file://{target}", "-backup-drill-interval=0"]
         flags += [] if with_log else ["-change-log-interval=0"]
         with (
-            stand.mesos(folder, MEMBERS, block) as mesos,
-            stand.scheduler(mesos, etcd, MEMBERS, folder, block, *flags) as admin,
+            stand.mesos(folder, MEMBERS, first_port) as mesos,
+            stand.scheduler(mesos, etcd, MEMBERS, folder, first_port, *flags) as admin_port,
         ):
-            stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the cluster")
-            members = stand.get(admin, "/stats")["members"]
-            addresses = [f"{one['host']}:{one['clientPort']}" for one in members]
-            _, warm = write(addresses, seconds / 20)
+            stand.until(
+                lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the cluster"
+            )
+            members = stand.get(admin_port, "/stats")["members"]
+            addresses = [f"{member['host']}:{member['clientPort']}" for member in members]
+            _, warm_up_revision = write_concurrently(addresses, seconds / 20)
             stand.until(lambda: any(target.rglob(f"*{MANIFEST_SUFFIX}")), "the first backup", 0.1)
-            stand.until(lambda: not with_log or logged(target) >= warm, "the change log", 0.1)
-            cpu = stand.cpu_of_scheduler(admin)
-            count, last = write(addresses, seconds)
-            cpu = stand.cpu_of_scheduler(admin) - cpu
-            stand.until(lambda: not with_log or logged(target) >= last, "the log's end", 0.1)
+            stand.until(
+                lambda: not with_log or last_logged_revision(target) >= warm_up_revision,
+                "the change log",
+                0.1,
+            )
+            cpu = stand.cpu_of_scheduler(admin_port)
+            count, last = write_concurrently(addresses, seconds)
+            cpu = stand.cpu_of_scheduler(admin_port) - cpu
+            stand.until(
+                lambda: not with_log or last_logged_revision(target) >= last, "the log's end", 0.1
+            )
             if len(list(target.rglob(f"*{MANIFEST_SUFFIX}"))) > 1:
                 print("the scheduler took another backup during this run")
             return count / seconds, cpu / seconds
 
 
 def measure_writes(etcd: Path, seconds: float, runs: int) -> None:
-    """Print the table.  The order within a run alternates, as machines drift."""
+    """Print the write throughput with and without the change log."""
     rows = []
     for run in range(runs):
+        # Alternate the order, because a machine's speed drifts.
         order = (True, False) if run % 2 else (False, True)
-        found = {with_log: throughput(etcd, seconds, with_log=with_log) for with_log in order}
-        rows.append((found[True][1], found[False][1], found[True][0], found[False][0]))
+        results = {with_log: throughput(etcd, seconds, with_log=with_log) for with_log in order}
+        rows.append((results[True][1], results[False][1], results[True][0], results[False][0]))
     title = f"Cores that the scheduler used, and writes per second, {stand.version(etcd)}"
     stand.print_table(title, ("cores, log", "cores, none", "with log", "without"), rows, "")
 
@@ -130,25 +147,32 @@ def measure_writes(etcd: Path, seconds: float, runs: int) -> None:
 
 
 def repository_in(folder: Path) -> BackupRepository:
-    """The backups in that folder."""
     return BackupRepository(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
 
 
 def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
     """Fill a bare member to that size, and save its snapshot."""
-    with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as block:
-        [member] = stand.start_bare_cluster(etcd, 1, Path(name), block)
-        address, numbers = f"127.0.0.1:{member.client}", itertools.count()
+    with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as first_port:
+        [member] = stand.start_bare_cluster(etcd, 1, Path(name), first_port)
+        address = f"127.0.0.1:{member.client}"
+        numbers = itertools.count()
         try:
             with channel_to(address) as channel:
                 transaction = channel.unary_unary("/etcdserverpb.KV/Txn")
-                while Gateway(f"http://{address}", LIMIT).status().db_size < mebibytes * 2**20:
+                while (
+                    Gateway(f"http://{address}", TIMEOUT_SECONDS).status().db_size
+                    < mebibytes * 2**20
+                ):
                     puts = (
                         encoded({1: b"/keys/%09d" % n, 2: os.urandom(SNAPSHOT_VALUE_BYTES)})
-                        for n in itertools.islice(numbers, PER_TRANSACTION)
+                        for n in itertools.islice(numbers, PUTS_PER_TRANSACTION)
                     )
-                    transaction(b"".join(encoded({2: encoded({2: put})}) for put in puts), LIMIT)
-            with LiveSnapshot(f"http://{address}", idle_seconds=LIMIT, seconds=LIMIT) as snapshot:
+                    transaction(
+                        b"".join(encoded({2: encoded({2: put})}) for put in puts), TIMEOUT_SECONDS
+                    )
+            with LiveSnapshot(
+                f"http://{address}", idle_seconds=TIMEOUT_SECONDS, seconds=TIMEOUT_SECONDS
+            ) as snapshot:
                 with path.open("wb") as file:
                     file.writelines(snapshot)
         finally:
@@ -156,10 +180,15 @@ def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
 
 
 def revisions_after(revision: int, count: int) -> Iterator[Revision]:
-    """What a watch would send.  A delete removes the key that the revision before it has put."""
+    """Generate `count` revisions as a watch would send them.
+
+    Every tenth deletes the key that the previous revision has put.
+    """
     for n in range(1, count + 1):
-        number, lease = revision + n, 1 + n // 1000 if n % 10 == 5 else 0
+        number = revision + n
+        lease = 1 + n // 1000 if n % 10 == 5 else 0
         if n % 10:
+            # The fields of KeyValue: key, create_revision, mod_revision, version, value, lease.
             put = {1: b"/log/%09d" % n, 2: number, 3: number, 4: 1, 5: os.urandom(PUT_BYTES)}
             change = Change(False, encoded(put | ({6: lease} if lease else {})))
         else:
@@ -169,13 +198,14 @@ def revisions_after(revision: int, count: int) -> Iterator[Revision]:
 
 def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
     """Store a backup and its log, in segments of the largest size.  Returns the last revision."""
-    path, repository = folder / f"{NAME}{SNAPSHOT_SUFFIX}", repository_in(folder)
+    path = folder / f"{BACKUP_NAME}{SNAPSHOT_SUFFIX}"
+    repository = repository_in(folder)
     save_snapshot(etcd, path, mebibytes)
     facts = facts_of(path)
     with path.open("rb") as file:
         sha256 = hashlib.file_digest(file, "sha256").hexdigest()
     manifest = Manifest(
-        name=NAME,
+        name=BACKUP_NAME,
         cluster="bench",
         cluster_id=CLUSTER_ID,
         generation=1,
@@ -188,52 +218,71 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
         sha256=sha256,
         tool="bench",
     )
-    repository.verify_and_commit(manifest, seconds=LIMIT)
-    revisions, after, since = revisions_after(facts.revision, count), facts.revision, TAKEN_AT
+    repository.verify_and_commit(manifest, seconds=TIMEOUT_SECONDS)
+    revisions = revisions_after(facts.revision, count)
+    after, since = facts.revision, TAKEN_AT
     per_segment = SEGMENT_BYTES // next(revisions_after(facts.revision, 1)).size
-    while some := tuple(itertools.islice(revisions, per_segment)):
-        extent = Extent(after=after, last=some[-1].number, since=since, until=round(some[-1].at, 3))
+    while batch := tuple(itertools.islice(revisions, per_segment)):
+        extent = Extent(
+            after=after, last=batch[-1].number, since=since, until=round(batch[-1].at, 3)
+        )
         users = ((TAKEN_AT, facts.users),)
-        segment = Segment(cluster_id=CLUSTER_ID, extent=extent, revisions=some, users=users)
-        repository.log.write(NAME, segment)
+        segment = Segment(cluster_id=CLUSTER_ID, extent=extent, revisions=batch, users=users)
+        repository.log.write(BACKUP_NAME, segment)
         after, since = extent.last, extent.until
     return after
 
 
-def fetch_only(folder: Path, path: Path) -> float:
-    """The seconds for fetching the snapshot."""
-    repository, began = repository_in(folder), time.monotonic()
-    repository.fetch(repository.catalogue().backups[0], path, seconds=LIMIT)
+def time_fetch(folder: Path, path: Path) -> float:
+    """Fetch the snapshot to `path`, and return how many seconds that took."""
+    repository = repository_in(folder)
+    began = time.monotonic()
+    repository.fetch(repository.catalogue().backups[0], path, seconds=TIMEOUT_SECONDS)
     return time.monotonic() - began
 
 
 def rebuild_latest(folder: Path, path: Path, last: int) -> tuple[float, float, float]:
-    """As the scheduler does it.  Returns seconds, CPU seconds, and the peak memory in MiB."""
-    repository, began, cpu = repository_in(folder), time.monotonic(), time.process_time()
+    """Rebuild the snapshot of the latest revision, as the scheduler does.
+
+    Return the seconds, the CPU seconds, and the peak memory in MiB.
+    """
+    repository = repository_in(folder)
+    began, cpu = time.monotonic(), time.process_time()
     plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), Request())
-    made = rebuild(repository, plan, path, seconds=LIMIT)
-    took, cpu = time.monotonic() - began, time.process_time() - cpu
-    assert made.revision == last, made
+    rebuilt = rebuild(repository, plan, path, seconds=TIMEOUT_SECONDS)
+    elapsed, cpu = time.monotonic() - began, time.process_time() - cpu
+    assert rebuilt.revision == last, rebuilt
     peak = Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0]
-    return took, cpu, int(peak) / 1024
+    return elapsed, cpu, int(peak) / 1024
 
 
 def restore_once(etcd: Path, folder: Path, last: int) -> tuple[float, ...]:
-    """One row.  Each step begins with nothing left to write to disk."""
+    """Measure one restore, and return a row of the table.
+
+    Dirty pages are flushed before each step.
+    """
     tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.parent / name).exists())
     with tempfile.TemporaryDirectory() as name:
         path = Path(name) / "restored.db"
         os.sync()
-        fetch = fetch_only(folder, path)
+        fetch_seconds = time_fetch(folder, path)
         path.unlink()
         os.sync()
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
-            took, cpu, memory = process.submit(rebuild_latest, folder, path, last).result()
+            elapsed, cpu, memory = process.submit(rebuild_latest, folder, path, last).result()
         os.sync()
-        command, began = (tool, "snapshot", "restore", path, "--data-dir=data"), time.monotonic()
+        command = (tool, "snapshot", "restore", path, "--data-dir=data")
+        began = time.monotonic()
         subprocess.run(command, check=True, capture_output=True, cwd=name, env={"ETCDCTL_API": "3"})
-        floor = time.monotonic() - began
-    return memory, cpu, fetch, took - fetch, took + floor, floor
+        etcdutl_seconds = time.monotonic() - began
+    return (
+        memory,
+        cpu,
+        fetch_seconds,
+        elapsed - fetch_seconds,
+        elapsed + etcdutl_seconds,
+        etcdutl_seconds,
+    )
 
 
 def measure_restores(etcd: Path, mebibytes: int, revisions: int, runs: int) -> None:
@@ -247,12 +296,14 @@ def measure_restores(etcd: Path, mebibytes: int, revisions: int, runs: int) -> N
         columns = ("MiB", "our CPU s", "fetch s", "rebuild s", "ours s", "etcdutl s")
         stand.print_table(title, columns, rows, "")
         medians.append([statistics.median(column) for column in zip(*rows, strict=True)])
-    memory, *_, ours, floor = (large / small for small, large in zip(*medians, strict=True))
-    print(f"At ten times the size: time {ours:.2f}, memory {memory:.2f}; the floor {floor:.2f}")
+    memory, *_, seconds, baseline = (large / small for small, large in zip(*medians, strict=True))
+    print(
+        f"At ten times the size: time {seconds:.2f}, memory {memory:.2f}; the floor {baseline:.2f}"
+    )
 
 
 def main() -> None:
-    """The tables for each etcd named."""
+    """Print the tables for each etcd on the command line."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("-only", choices=("writes", "restore"))
     parser.add_argument("-seconds", type=float, default=20.0)

@@ -1,11 +1,11 @@
-"""What a comparison of the members' data and a restore drill cost, and what clients notice.
+"""Measures the cost of a hash comparison and a restore drill, and their effect on clients.
 
     python bench/corruption.py -mebibytes 1024 -seconds 240 ETCD …
 
 Three bare members hold that much data, in values of 8 KiB.  A client of each member writes 30 times
 a second; latency counts from the moment at which a write was due.  The clients write for half of
--seconds, then for -seconds with one comparison and one drill, then for another half.  The floor is
-the two halves.  The drill runs on the same machine and disk as the members.
+-seconds, then for -seconds with one comparison and one drill, then for another half.  The two
+halves are the baseline.  The drill runs on the same machine and disk as the members.
 """
 
 from __future__ import annotations
@@ -35,72 +35,85 @@ from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.etcd.hashes import DataHash, compare
 
-NAME = "20261122T204500Z-0a0b0c0d-g1-e1"
-VALUE_BYTES, PER_MEBIBYTE = 8000, 128
-RATE = 30.0
-LIMIT = 600.0
+BACKUP_NAME = "20261122T204500Z-0a0b0c0d-g1-e1"
+VALUE_BYTES = 8000
+VALUES_PER_MEBIBYTE = 128
+WRITES_PER_SECOND = 30.0
+TIMEOUT_SECONDS = 600.0
 Span = tuple[float, float]
 Write = tuple[float, float]
-"""When it was due, and how many seconds later it was acknowledged."""
+"""The time at which a write was due, and the seconds from then until its response."""
 
 
-def url_of(member: BareMember) -> str:
-    """Where it serves clients."""
+def client_url(member: BareMember) -> str:
     return f"http://127.0.0.1:{member.client}"
 
 
 def fill(member: BareMember, mebibytes: int) -> None:
-    """Write until the database has that size."""
-    with cluster_client([url_of(member)], LIMIT) as client:
-        put, number = client.transactions.put, 0
+    """Write until the database has reached `mebibytes`."""
+    with cluster_client([client_url(member)], TIMEOUT_SECONDS) as client:
+        put = client.transactions.put
+        number = 0
         while client.status().db_size < mebibytes * 2**20:
-            keys = range(number, number := number + PER_MEBIBYTE)
+            keys = range(number, number := number + VALUES_PER_MEBIBYTE)
             client.transaction([], [put(f"key-{n}", os.urandom(VALUE_BYTES)) for n in keys], [])
 
 
 def write(port: int, pipe: Connection) -> None:
-    """Write steadily until `pipe` says stop; then send all writes."""
-    connection, writes = http.client.HTTPConnection("127.0.0.1", port), []
+    """Write at a fixed rate until a message arrives on `pipe`, then send back the timings."""
+    connection = http.client.HTTPConnection("127.0.0.1", port)
+    writes = []
     due = time.monotonic()
     while not pipe.poll(max(0.0, due - time.monotonic())):
         connection.request("POST", "/v3/kv/put", '{"key": "aw==", "value": "dg=="}')
-        connection.getresponse().read()  # one that times out counts with its time
+        connection.getresponse().read()  # a write that times out counts too
         writes.append((due, time.monotonic() - due))
-        due += 1 / RATE
+        due += 1 / WRITES_PER_SECOND
     pipe.send(writes)
 
 
 @contextlib.contextmanager
 def clients(members: Sequence[BareMember]) -> Iterator[list[Write]]:
-    """A list that has all their writes afterwards."""
-    spawn, writes = multiprocessing.get_context("spawn"), list[Write]()
+    """Run a writer for each member.  The yielded list gets their timings when the block ends."""
+    spawn = multiprocessing.get_context("spawn")
+    writes = list[Write]()
     pipes = [spawn.Pipe() for _ in members]
-    for member, (_, theirs) in zip(members, pipes, strict=True):
-        spawn.Process(target=write, args=(member.client, theirs), daemon=True).start()
+    for member, (_, child_end) in zip(members, pipes, strict=True):
+        spawn.Process(target=write, args=(member.client, child_end), daemon=True).start()
     yield writes
-    for ours, theirs in pipes:
-        theirs.close()
-        ours.send(None)
-        writes += ours.recv()
+    for parent_end, child_end in pipes:
+        child_end.close()
+        parent_end.send(None)
+        writes += parent_end.recv()
 
 
-def compared(members: Sequence[BareMember]) -> DataHash:
-    """As the scheduler does it."""
-    hashers = {one.name: Hasher(url_of(one), LIMIT, lambda call: call("")) for one in members}
-    found = compare(hash_members(hashers, LIMIT)[0], len(members))
-    assert found.agreed is not None, found
-    return found.agreed
+def compare_hashes(members: Sequence[BareMember]) -> DataHash:
+    """Compare the members' data as the scheduler does, and return the hash that they agree on."""
+    hashers = {
+        member.name: Hasher(client_url(member), TIMEOUT_SECONDS, lambda call: call(""))
+        for member in members
+    }
+    comparison = compare(hash_members(hashers, TIMEOUT_SECONDS)[0], len(members))
+    assert comparison.agreed is not None, comparison
+    return comparison.agreed
 
 
-def backed_up(etcd: Path, members: Sequence[BareMember], folder: Path) -> Manifest:
-    """A backup in `folder`."""
-    agreed, file = compared(members), folder / f"{NAME}.db"
-    save = (etcd.parent / "etcdctl", f"--endpoints={url_of(members[0])}", "snapshot", "save", file)
+def take_backup(etcd: Path, members: Sequence[BareMember], folder: Path) -> Manifest:
+    """Save a snapshot in `folder` with etcdctl, and return a manifest for it."""
+    agreed = compare_hashes(members)
+    file = folder / f"{BACKUP_NAME}.db"
+    save = (
+        etcd.parent / "etcdctl",
+        f"--endpoints={client_url(members[0])}",
+        "snapshot",
+        "save",
+        file,
+    )
     subprocess.run(save, check=True, capture_output=True, env={"ETCDCTL_API": "3"})
     with file.open("rb") as content:
         sha256 = hashlib.file_digest(content, "sha256").hexdigest()
     return Manifest(
-        name=NAME,
+        name=BACKUP_NAME,
         cluster="bench",
         cluster_id="",
         generation=1,
@@ -116,31 +129,31 @@ def backed_up(etcd: Path, members: Sequence[BareMember], folder: Path) -> Manife
     )
 
 
-def cpu_of(members: Sequence[BareMember]) -> float:
-    """The CPU seconds that the members have used."""
-    stats = (Path(f"/proc/{one.process.pid}/stat").read_text().split() for one in members)
-    return sum(int(one[13]) + int(one[14]) for one in stats) / os.sysconf("SC_CLK_TCK")
+def members_cpu(members: Sequence[BareMember]) -> float:
+    """Return the CPU seconds (utime plus stime) that the members have used."""
+    stats = (Path(f"/proc/{member.process.pid}/stat").read_text().split() for member in members)
+    return sum(int(stat[13]) + int(stat[14]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
 
 def own_cpu() -> float:
-    """The CPU seconds of this process and of its children that have ended."""
-    used = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
-    return sum(one.ru_utime + one.ru_stime for one in used)
+    """Return the CPU seconds of this process and of its children that have exited."""
+    usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)
 
 
 def latencies(writes: Sequence[Write], *spans: Span) -> list[float]:
-    """In milliseconds and sorted, of the writes that were due in `spans`."""
+    """Return the sorted latencies, in milliseconds, of the writes that were due in `spans`."""
     return sorted(1000 * took for due, took in writes if any(a <= due < b for a, b in spans))
 
 
 def p99(sorted_latencies: Sequence[float]) -> float:
-    """0 if there are none."""
+    """Return the 99th percentile, or 0 if there are no latencies."""
     return sorted_latencies[len(sorted_latencies) * 99 // 100] if sorted_latencies else 0.0
 
 
 def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float) -> None:
-    """Measure, and print the figures."""
-    manifest = backed_up(etcd, members, folder)
+    """Run a comparison and a drill while clients write, and print their costs and the latencies."""
+    manifest = take_backup(etcd, members, folder)
     repository = BackupRepository(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
     tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.parent / name).exists())
     os.sync()
@@ -148,15 +161,15 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
         time.sleep(seconds / 10)  # the clients start
         began = time.monotonic()
         time.sleep(seconds / 2)
-        compared_at, cpu = time.monotonic(), cpu_of(members)
-        compared(members)
-        comparison, hash_cpu = (compared_at, time.monotonic()), cpu_of(members) - cpu
+        compared_at, cpu = time.monotonic(), members_cpu(members)
+        compare_hashes(members)
+        comparison, hash_cpu = (compared_at, time.monotonic()), members_cpu(members) - cpu
         time.sleep(seconds / 4)
         drilled_at, cpu = time.monotonic(), own_cpu()
         tools = Tools(etcd=etcd, restorer=tool, folder=folder)
-        found = rehearse(repository, manifest, tools, threading.Event(), LIMIT)
+        drill_result = rehearse(repository, manifest, tools, threading.Event(), TIMEOUT_SECONDS)
         drill, drill_cpu = (drilled_at, time.monotonic()), own_cpu() - cpu
-        assert found.hash_compared
+        assert drill_result.hash_compared
         time.sleep(max(0.0, compared_at + seconds - time.monotonic()))
         quiet_at = time.monotonic()
         time.sleep(seconds / 2)
@@ -167,21 +180,25 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
         print(
             f"{name}: {span[1] - span[0]:.1f} s, {used:.1f} CPU-s, slowest write {slowest:.0f} ms"
         )
-    print(f"the drill until etcd served: {found.seconds:.1f} s")
-    ours, floor = p99(latencies(writes, (compared_at, quiet_at))), p99(latencies(writes, *quiet))
-    print(f"p99 with both: {ours:.1f} ms, without: {floor:.1f} ms, ratio {ours / floor:.2f}")
+    print(f"the drill until etcd served: {drill_result.seconds:.1f} s")
+    busy_p99 = p99(latencies(writes, (compared_at, quiet_at)))
+    quiet_p99 = p99(latencies(writes, *quiet))
+    print(
+        f"p99 with both: {busy_p99:.1f} ms, without: {quiet_p99:.1f} ms, "
+        f"ratio {busy_p99 / quiet_p99:.2f}"
+    )
 
 
 def main() -> None:
-    """The figures for each etcd named."""
+    """Print the measurements for each etcd on the command line."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("-mebibytes", type=int, default=1024)
     parser.add_argument("-seconds", type=float, default=240.0)
     parser.add_argument("etcd", nargs="+", type=Path)
     options = parser.parse_args()
     for etcd in options.etcd:
-        with tempfile.TemporaryDirectory() as name, block_of_ports() as block:
-            members = start_bare_cluster(etcd.resolve(), 3, Path(name), block)
+        with tempfile.TemporaryDirectory() as name, block_of_ports() as first_port:
+            members = start_bare_cluster(etcd.resolve(), 3, Path(name), first_port)
             try:
                 fill(members[0], options.mebibytes)
                 run(etcd.resolve(), members, Path(name), options.seconds)

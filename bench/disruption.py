@@ -144,6 +144,7 @@ def _measure_failure(failure: Failure, timeout: float, cluster: Cluster) -> list
 
 
 def _cells(writers: Writers) -> list[str]:
+    """Format the table cells for failed writes, longest gap, usual latency and recovery time."""
     writes = writers.writes_since_event()
     return [
         f"{sum(write.failed for write in writes):,} of {len(writes):,}",

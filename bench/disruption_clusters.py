@@ -32,7 +32,7 @@ from tests.support.free_ports import free_port
 
 SIZE = 3
 HOSTS = 5
-"""Each cluster has this many, and uses them all when it grows."""
+"""The number of hosts of each cluster.  A cluster uses them all when it grows."""
 VALUE_BYTES = 8000
 """Such a value takes about 8 KiB in the database."""
 NEW_OPTION = "snapshot-count=20000"

@@ -17,7 +17,7 @@ from attrs import frozen
 from etcdmesos.adapters.etcd.client import etcd3, grpc
 
 WRITERS = 3
-"""The proxy connects one to each member."""
+"""The number of clients.  The proxy connects each of them to a different member."""
 PAUSE_SECONDS = 0.02
 WINDOW_SECONDS = 5.0
 """Latency is averaged over this time, both before and after the event."""

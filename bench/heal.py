@@ -1,14 +1,17 @@
-"""Time from the loss of one executor and its data to a whole cluster, beside its floor.
+"""Measures the time from the loss of an executor and its data until the cluster is healthy again.
 
     python bench/heal.py [-size 3] [-runs 5] ETCD [ETCD ...]
 
-The floor is the same repair done by a bare script that knows at once who died: remove the member,
-add a learner, start it, promote it; plus what the same Mesos takes to bring a trivial command task
-from its offer to TASK_RUNNING.
+The baseline ("floor") is the same repair by a script that knows at once which member died.  It
+removes the member, and adds, starts and promotes a learner.  The baseline also includes the time
+that the same Mesos takes to bring a trivial command task from its offer to TASK_RUNNING.
 
-The columns before ours tell where the time goes: when the death was known, when the new member's
-task was launched (the dead one removed, the new one added), when its executor was about to start
-etcd, and when that had caught up and its promotion began.
+These columns show where the time goes:
+
+    noticed     the scheduler learned of the death
+    launched    it launched the new task, after removing the dead member and adding the new one
+    starting    the new executor was about to start etcd
+    caught up   the promotion began
 """
 
 from __future__ import annotations
@@ -30,13 +33,13 @@ STEPS = (
     ("change", "promoting"),
     ("phase", "-> healthy"),
 )
-"""Kind and words of the first event of each step."""
-CONNECTED = 5.5
+"""The kind, and a part of the text, of the event that marks each step."""
+CONNECTED_SECONDS = 5.5
 """etcd refuses to add a member while its voters have been connected for less than 5 s."""
 
 
 def main() -> None:
-    """Measure and print a table; exit status 1 when a measurement does not come to its end."""
+    """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
     stand.measure(
         "time from a member's death to a whole cluster",
         lambda size: f"one of {size} members replaced",
@@ -45,64 +48,67 @@ def main() -> None:
     )
 
 
-def _measure(etcd: Path, size: int, block: int) -> tuple[float, ...]:
-    """Seconds of each column."""
+def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
+    """Measure one repair of bare etcd and one by the scheduler, and return a row of seconds."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
-        bare = _bare(etcd, size, folder, block)
-        with stand.mesos(folder, size + 1, block) as mesos:
-            task = stand.trivial_task(mesos)
-            with stand.scheduler(mesos, etcd, size, folder, block) as admin:
-                return bare, task, *_healed(admin, size), bare + task
+        bare = _time_bare_repair(etcd, size, folder, first_port)
+        with stand.mesos(folder, size + 1, first_port) as mesos:
+            task = stand.time_trivial_task(mesos)
+            with stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port:
+                return bare, task, *_time_managed_repair(admin_port, size), bare + task
 
 
-def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
-    members = stand.start_bare_cluster(etcd, size, folder, block)
-    time.sleep(CONNECTED)
-    said = [Gateway(f"http://127.0.0.1:{member.client}").status() for member in members]
-    # As in ours, nobody has to be elected.
-    follower = next(n for n, word in enumerate(said) if word.member_id != word.leader)
-    dead, victim = said[follower].member_id, members.pop(follower)
+def _time_bare_repair(etcd: Path, size: int, folder: Path, first_port: int) -> float:
+    """Kill a follower of a bare cluster, and return the seconds that its replacement takes."""
+    members = stand.start_bare_cluster(etcd, size, folder, first_port)
+    time.sleep(CONNECTED_SECONDS)
+    statuses = [Gateway(f"http://127.0.0.1:{member.client}").status() for member in members]
+    # Kill a follower, as in the managed cluster, so that no election is needed.
+    follower = next(n for n, status in enumerate(statuses) if status.member_id != status.leader)
+    dead_id = statuses[follower].member_id
+    victim = members.pop(follower)
     gateway = Gateway(f"http://127.0.0.1:{members[0].client}")
-    ports = stand.bare_ports(block, size)
+    ports = stand.bare_ports(first_port, size)
     victim.kill()
     began = time.monotonic()
-    stand.until_accepted(lambda: gateway.remove_member(dead))
+    stand.until_accepted(lambda: gateway.remove_member(dead_id))
     added = gateway.add_learner([f"http://127.0.0.1:{ports[0]}"])
     cluster = ",".join(f"{m.name}=http://127.0.0.1:{m.peer}" for m in members)
     cluster += f",fresh=http://127.0.0.1:{ports[0]}"
     members.append(stand.start_bare(etcd, folder, "fresh", ports, cluster, "existing"))
     stand.until_accepted(lambda: gateway.promote(added.id))
-    taken = time.monotonic() - began
+    elapsed = time.monotonic() - began
     for member in members:
         member.kill()
-    return taken
+    return elapsed
 
 
-def _healed(admin: int, size: int) -> tuple[float, ...]:
-    """Kill the executor of one member, whose data is gone with it; seconds until each step, the
-    last one being that the cluster is whole without it.
+def _time_managed_repair(admin_port: int, size: int) -> tuple[float, ...]:
+    """Kill a follower and remove its data, and return the seconds until each of `STEPS`.
 
-    They are worked out from the scheduler's own events: whoever asks it all the time slows it down.
+    The times come from the scheduler's events, because frequent polling would slow it down.
     """
-    stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler")
-    time.sleep(CONNECTED)
-    victim = next(m for m in stand.get(admin, "/stats")["members"] if not m["leader"])
+    stand.until(lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
+    time.sleep(CONNECTED_SECONDS)
+    victim = next(m for m in stand.get(admin_port, "/stats")["members"] if not m["leader"])
     began = datetime.now(UTC)
-    stand.lose([victim])
-    stand.until(lambda: _whole(stand.get(admin, "/stats"), victim["name"], size), "the repair", 0.1)
-    since = [
+    stand.kill_and_remove_data([victim])
+    stand.until(
+        lambda: _is_healed(stand.get(admin_port, "/stats"), victim["name"], size), "the repair", 0.1
+    )
+    events = [
         (event["kind"], event["text"], (at - began).total_seconds())
-        for event in stand.get(admin, "/events")
+        for event in stand.get(admin_port, "/events")
         if (at := datetime.fromisoformat(event["time"])) >= began
     ]
     return tuple(
-        next(after for kind, text, after in since if kind == of and words in text)
-        for of, words in STEPS
+        next(after for kind, text, after in events if kind == step_kind and step_text in text)
+        for step_kind, step_text in STEPS
     )
 
 
-def _whole(stats: dict[str, Any], dead: str, size: int) -> bool:
+def _is_healed(stats: dict[str, Any], dead: str, size: int) -> bool:
     names = [member["name"] for member in stats.get("members", [])]
     return stats.get("phase") == "healthy" and len(names) == size and dead not in names
 

@@ -11,11 +11,11 @@ from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-PAGE = 1000
+KEYS_PER_PAGE = 1000
 
 
 class Bucket(ThreadingHTTPServer):
-    """Answers for any bucket name."""
+    """An S3 server with a single bucket, which it serves under any name."""
 
     request_queue_size = 128
 
@@ -30,10 +30,8 @@ class Bucket(ThreadingHTTPServer):
 
     def listing(self, query: Mapping[str, str]) -> bytes:
         """Return one page of a listing."""
-        prefix, after = (
-            query["prefix"],
-            query.get("continuation-token", query.get("start-after", "")),
-        )
+        prefix = query["prefix"]
+        after = query.get("continuation-token", query.get("start-after", ""))
         folder = prefix.rpartition("/")[0]
         keys = [f"{folder}/{name}" for name in tuple(self.folders[folder])]
         for name, files in sorted(self.folders.copy().items()):
@@ -41,21 +39,23 @@ class Bucket(ThreadingHTTPServer):
                 continue
             if "delimiter" in query:
                 keys.append(f"{name}/")
-            elif after or len(keys) <= PAGE:
+            elif after or len(keys) <= KEYS_PER_PAGE:
                 keys += [f"{name}/{file}" for file in tuple(files)]
         keys = sorted(key for key in keys if key.startswith(prefix) and key > after)
         parts = [
             f"<CommonPrefixes><Prefix>{key}</Prefix></CommonPrefixes>"
             if key.endswith("/")
             else f"<Contents><Key>{key}</Key></Contents>"
-            for key in keys[:PAGE]
+            for key in keys[:KEYS_PER_PAGE]
         ]
-        if keys[PAGE:]:
-            parts.append(f"<NextContinuationToken>{keys[PAGE - 1]}</NextContinuationToken>")
+        if keys[KEYS_PER_PAGE:]:
+            parts.append(
+                f"<NextContinuationToken>{keys[KEYS_PER_PAGE - 1]}</NextContinuationToken>"
+            )
         return f"<ListBucketResult>{''.join(parts)}</ListBucketResult>".encode()
 
     def answer(self, method: str, path: str, body: bytes) -> tuple[int, bytes]:
-        """The status and the body of the response."""
+        """Record and delay a request, carry it out, and return the response's status and body."""
         self.requests.append(f"{method} {unquote(path)}")
         time.sleep(self.delay)
         url = urlsplit(path)
@@ -71,6 +71,7 @@ class Bucket(ThreadingHTTPServer):
             self.folders[folder][name] = body
             self.written.append(name)
             return 200, b""
+        # A POST deletes the keys in its body, and a DELETE the key in its path.
         for deleted in re.findall("<Key>(.*?)</Key>", body.decode()) or [key]:
             folder, _, name = deleted.rpartition("/")
             self.folders[folder].pop(name, None)
@@ -87,8 +88,8 @@ class _Handler(BaseHTTPRequestHandler):
             super().handle()
 
     def do_GET(self) -> None:
-        sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        status, body = self.server.answer(self.command, self.path, sent)
+        request_body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        status, body = self.server.answer(self.command, self.path, request_body)
         self.send_response_only(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -99,7 +100,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def running(delay: float) -> Iterator[Bucket]:
-    """A server that answers each request after `delay` seconds."""
+    """Run a server that answers each request after `delay` seconds."""
     with Bucket(delay) as bucket:
         threading.Thread(target=bucket.serve_forever, daemon=True).start()
         try:

@@ -1,4 +1,4 @@
-"""How long clients cannot write, and members are missing, after machines are switched off.
+"""Measures how long writes fail, and members are missing, after machines are switched off.
 
     python bench/outage.py [-only CASE] [-runs 1] [-ping 15] ETCD
 
@@ -27,8 +27,9 @@ from pathlib import Path
 import stand
 
 CASES = ("follower", "leader", "defaults", "short-timeout", "declare-dead")
-SIZE, AGENTS = 3, 5
-LIMIT = 600.0
+SIZE = 3
+AGENTS = 5
+TIMEOUT_SECONDS = 600.0
 
 
 def main() -> None:
@@ -41,40 +42,42 @@ def main() -> None:
     options = parser.parse_args()
     print(f"machines of {SIZE} members switched off, {stand.version(options.etcd)}")
     for case in (options.only or [*CASES]) * options.runs:
-        with tempfile.TemporaryDirectory() as folder, stand.block_of_ports() as block:
-            _measure(case, options.ping, options.etcd.resolve(), Path(folder), block)
+        with tempfile.TemporaryDirectory() as folder, stand.block_of_ports() as first_port:
+            _measure(case, options.ping, options.etcd.resolve(), Path(folder), first_port)
 
 
-def _measure(case: str, ping: float, etcd: Path, folder: Path, block: int) -> None:
+def _measure(case: str, ping: float, etcd: Path, folder: Path, first_port: int) -> None:
+    """Switch off the machines of `case`, and print when writes resume and all members are back."""
     flags = [stand.token_flag(folder)]
     if case == "short-timeout":
         flags.append("-reseed-timeout=30s")
     with (
-        stand.mesos(folder, AGENTS, block, ping_timeout=ping) as mesos,
-        stand.scheduler(mesos, etcd, SIZE, folder, block, *flags) as admin,
+        stand.mesos(folder, AGENTS, first_port, ping_timeout=ping) as mesos,
+        stand.scheduler(mesos, etcd, SIZE, folder, first_port, *flags) as admin_port,
     ):
-        members = stand.healthy_members(admin)
+        members = stand.healthy_members(admin_port)
         survivor, follower, leader = sorted(members, key=lambda member: member["leader"])
         lost = {"follower": [follower], "leader": [leader]}.get(case, [follower, leader])
         writable = partial(stand.accepts_write, survivor["host"], survivor["clientPort"])
         stand.until(writable, "the first write")
         for member in lost:
             _switch_off(mesos.control, member["host"])
-        start, note = time.monotonic(), ""
+        start = time.monotonic()
+        note = ""
         if case == "declare-dead":
             names = [member["name"] for member in lost]
-            declare = partial(stand.ctl, admin, folder, "declare-dead", *names)
-            stand.until(lambda: declare().returncode == 0, "declare-dead", 1.0, LIMIT)
+            declare = partial(stand.ctl, admin_port, folder, "declare-dead", *names)
+            stand.until(lambda: declare().returncode == 0, "declare-dead", 1.0, TIMEOUT_SECONDS)
             note = f"; the command was accepted after {time.monotonic() - start:.1f} s"
-        stand.until(writable, "the new cluster", 0.1, LIMIT)
+        stand.until(writable, "the new cluster", 0.1, TIMEOUT_SECONDS)
         result = f"{case}: no writes for {time.monotonic() - start:.1f} s{note}"
-        replaced = partial(_healthy_without, admin, {member["host"] for member in lost})
-        stand.until(replaced, "the new members", 0.2, LIMIT)
+        replaced = partial(_healthy_without, admin_port, {member["host"] for member in lost})
+        stand.until(replaced, "the new members", 0.2, TIMEOUT_SECONDS)
         print(f"{result}; all members are back after {time.monotonic() - start:.1f} s", flush=True)
 
 
-def _healthy_without(admin: int, hosts: set[str]) -> bool:
-    stats = stand.get(admin, "/stats")
+def _healthy_without(admin_port: int, hosts: set[str]) -> bool:
+    stats = stand.get(admin_port, "/stats")
     in_use = {member["host"] for member in stats.get("members", ())}
     return stats.get("phase") == "healthy" and not in_use & hosts
 

@@ -1,4 +1,4 @@
-"""What the proxy costs its clients.
+"""Measures the throughput and latency of clients that use the proxy.
 
     python bench/proxy.py [-only NAME] [-front tcp] [-size 3] [-runs 3] ETCD [ETCD ...]
 

@@ -1,4 +1,4 @@
-"""The median time of a Kubernetes list through each front, and with a direct connection.
+"""Measures the median time of a Kubernetes list through each front, and with a direct connection.
 
 Each route gets its own kube-apiserver, one after the other, on one cluster without TLS.  A write to
 another resource precedes each list, so the server must ask etcd whether its cache is current.
@@ -19,9 +19,9 @@ import stand
 from tests.apps.apiserver import apiserver
 
 FRONTS = ("grpc-proxy", "gateway", "tcp")
-LISTS, SECONDS = 200, 30.0
+MAX_LISTS, MAX_SECONDS = 200, 30.0
 """The measurement of a route stops at the first of these limits."""
-TICK = 0.1
+TICK_SECONDS = 0.1
 """Seconds between kube-apiserver's watch progress requests."""
 
 
@@ -37,22 +37,25 @@ def report(front: str, arguments: Sequence[str]) -> None:
     )
 
 
-def _measure(etcd: Path, size: int, block: int, *, fronts: Sequence[str]) -> tuple[float, ...]:
+def _measure(etcd: Path, size: int, first_port: int, *, fronts: Sequence[str]) -> tuple[float, ...]:
+    """Return the median seconds of a list through each front, and then without a proxy."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
-        folder, medians = Path(name), []
+        folder = Path(name)
+        medians = []
         with (
-            stand.mesos(folder, size, block) as mesos,
-            stand.scheduler(mesos, etcd, size, folder, block) as admin,
+            stand.mesos(folder, size, first_port) as mesos,
+            stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port,
         ):
-            stand.until(lambda: stand.get(admin, "/stats").get("healthy"), "the cluster")
+            stand.until(lambda: stand.get(admin_port, "/stats").get("healthy"), "the cluster")
             for front in fronts:
-                with stand.proxy(mesos.master, etcd, folder, block + stand.PROXY, front) as address:
-                    medians.append(_median_list(folder / front, [f"http://{address}"]))
-            urls = [member["clientURL"] for member in stand.get(admin, "/stats")["members"]]
-            return (*medians, _median_list(folder / "direct", urls))
+                port = first_port + stand.PROXY_OFFSET
+                with stand.proxy(mesos.master, etcd, folder, port, front) as address:
+                    medians.append(_median_list_seconds(folder / front, [f"http://{address}"]))
+            urls = [member["clientURL"] for member in stand.get(admin_port, "/stats")["members"]]
+            return (*medians, _median_list_seconds(folder / "direct", urls))
 
 
-def _median_list(folder: Path, urls: Sequence[str]) -> float:
+def _median_list_seconds(folder: Path, urls: Sequence[str]) -> float:
     flags = (
         f"--etcd-servers={','.join(urls)}",
         f"--etcd-prefix=/{folder.name}",
@@ -61,10 +64,10 @@ def _median_list(folder: Path, urls: Sequence[str]) -> float:
     )
     seconds: list[float] = []
     with apiserver(folder, *flags) as server, closing(server.connect()) as connection:
-        while len(seconds) < LISTS and sum(seconds) < SECONDS:
+        while len(seconds) < MAX_LISTS and sum(seconds) < MAX_SECONDS:
             server.create(f"write-{len(seconds)}")
             # Spread the lists over the tick, or the result would depend on their phase.
-            time.sleep(TICK * len(seconds) / LISTS)
+            time.sleep(TICK_SECONDS * len(seconds) / MAX_LISTS)
             began = time.monotonic()
             server.send(connection, "GET", "/api/v1/services").read()
             seconds.append(time.monotonic() - began)

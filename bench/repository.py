@@ -1,4 +1,4 @@
-"""What a long history of backups costs, compared with 48 backups.
+"""Measures the cost of a long history of backups, compared with 48 backups.
 
     python bench/repository.py [-only 48|1440|year] [-idle 60] [-requests] ETCD
 
@@ -58,9 +58,13 @@ HISTORIES = {
     "1440": (1440, "30d"),
     "year": (365 * 48, "48,hourly=72,daily=30,weekly=52"),
 }
-"""How many backups were taken, and -backup-keep."""
+"""The number of backups taken, and the value of -backup-keep, for each history."""
 FOLDER = "etcd/bench"
-DELAY, INTERVAL, SEGMENTS, MEMBERS, POLL = 0.03, 1800, 300, 3, 0.2
+S3_DELAY_SECONDS = 0.03
+BACKUP_INTERVAL_SECONDS = 1800
+SEGMENTS_PER_BACKUP = 300
+MEMBERS = 3
+POLL = 0.2
 KEY = "written-by-the-benchmark"
 
 Cost = tuple[float, ...]
@@ -70,9 +74,12 @@ Cost = tuple[float, ...]
 # The history
 
 
-def save_snapshot(etcd: Path, path: Path, block: int) -> None:
-    """A cluster restored from it starts at a high revision, which leaves room for a past."""
-    [member] = stand.start_bare_cluster(etcd, 1, path.parent, block)
+def save_snapshot(etcd: Path, path: Path, first_port: int) -> None:
+    """Save a snapshot of an empty etcd.
+
+    A cluster restored from it starts at a high revision, which leaves room for older backups.
+    """
+    [member] = stand.start_bare_cluster(etcd, 1, path.parent, first_port)
     try:
         url = f"http://127.0.0.1:{member.client}"
         with LiveSnapshot(url, idle_seconds=stand.LIMIT, seconds=stand.LIMIT) as blocks:
@@ -82,44 +89,49 @@ def save_snapshot(etcd: Path, path: Path, block: int) -> None:
 
 
 def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
-    """Put older backups before the real one, and remove the index.  Returns how many there are."""
+    """Generate backups older than the real one, and remove the index.
+
+    Return how many of the `taken` backups remain under the retention rule `keep`.
+    """
     files = bucket.folders[FOLDER]
     name = min(
         filter(None, (manifest.backup_name_of_file(file, MANIFEST_SUFFIX) for file in files))
     )
     first = manifest.decode(files[name + MANIFEST_SUFFIX], "bench", name)
     files.pop(INDEX, None)
-    past = [earlier(first, age) for age in range(1, taken)]
-    catalogue = Catalogue(backups=(first, *past), read_at=time.time())  # noqa: TID251
-    gone = set(expired(catalogue, Keep.parse(keep), manifest.origin_in(name)))
-    content = functools.partial(segment, first.cluster_id)
-    for backup in past:
-        if backup.name not in gone:
+    older = [earlier_manifest(first, age) for age in range(1, taken)]
+    catalogue = Catalogue(backups=(first, *older), read_at=time.time())  # noqa: TID251
+    expired_names = set(expired(catalogue, Keep.parse(keep), manifest.origin_in(name)))
+    content = functools.partial(segment_content, first.cluster_id)
+    for backup in older:
+        if backup.name not in expired_names:
             files[backup.name + MANIFEST_SUFFIX] = manifest.encode(backup)
             files[backup.name + SNAPSHOT_SUFFIX] = files[name + SNAPSHOT_SUFFIX]
             bucket.folders[f"{FOLDER}.logs/{backup.name}{LOG_SUFFIX}"] = dict.fromkeys(
-                log(backup), content
+                segment_names(backup), content
             )
-    return taken - len(gone)
+    return taken - len(expired_names)
 
 
-def earlier(first: Manifest, age: int) -> Manifest:
-    """The backup that was taken `age` intervals before `first`."""
-    at = first.taken_at - age * INTERVAL
+def earlier_manifest(first: Manifest, age: int) -> Manifest:
+    """Return the manifest of a backup taken `age` intervals before `first`."""
+    at = first.taken_at - age * BACKUP_INTERVAL_SECONDS
     name = time.strftime("%Y%m%dT%H%M%SZ-", time.gmtime(at)) + first.name.partition("-")[2]
-    return evolve(first, name=name, taken_at=at, revision=first.revision - age * SEGMENTS)
+    return evolve(
+        first, name=name, taken_at=at, revision=first.revision - age * SEGMENTS_PER_BACKUP
+    )
 
 
-def log(backup: Manifest) -> Iterator[str]:
-    """The names of its segments."""
-    step = INTERVAL / SEGMENTS
-    for n in range(SEGMENTS):
+def segment_names(backup: Manifest) -> Iterator[str]:
+    """Yield the file names of a generated backup's change log."""
+    step = BACKUP_INTERVAL_SECONDS / SEGMENTS_PER_BACKUP
+    for n in range(SEGMENTS_PER_BACKUP):
         after, since = backup.revision + n, backup.taken_at + n * step
         yield Extent(after=after, last=after + 1, since=since, until=since + step).file
 
 
-def segment(cluster_id: str, file: str) -> bytes:
-    """The content of a generated segment: one put."""
+def segment_content(cluster_id: str, file: str) -> bytes:
+    """Return an encoded segment with one put, at the revision in its file name."""
     extent = Extent.from_file_name(file)
     put = Change(False, encoded({1: b"old", 2: extent.last, 3: extent.last, 4: 1}))
     revisions = [Revision(extent.last, extent.until, (put,))]
@@ -130,27 +142,31 @@ def segment(cluster_id: str, file: str) -> bytes:
 
 
 def put(member: Any) -> int:
-    """The revision of a new write; 0 if the member does not accept it."""
+    """Write a key, and return its revision, or 0 if the member does not accept the write."""
     gateway = Gateway(f"http://{member['host']}:{member['clientPort']}", 1.0)
     with suppress(GatewayError):
-        answer = gateway.call("/v3/kv/put", {"key": base64.b64encode(KEY.encode()).decode()})
-        return int(answer["header"]["revision"])
+        response = gateway.call("/v3/kv/put", {"key": base64.b64encode(KEY.encode()).decode()})
+        return int(response["header"]["revision"])
     return 0
 
 
 @define
 class Run:
-    """One cluster, and what each step has cost."""
+    """A running cluster, and the measured costs of each step."""
 
     bucket: memory_s3.Bucket
     admin: int
     credentials: str
-    """The flag."""
+    """The -backup-credentials-file flag, with its value."""
     show_requests: bool
     costs: dict[str, list[Cost]] = field(factory=lambda: defaultdict(list))
 
     @contextmanager
     def measuring(self, step: str, *, from_start: bool = False) -> Iterator[None]:
+        """Record the block's cost under `step`.
+
+        With `from_start`, count all CPU time since the scheduler started.
+        """
         self.bucket.requests.clear()
         began = time.monotonic()
         before = self.cpu(with_scheduler=not from_start)
@@ -161,13 +177,13 @@ class Run:
             print(step, *requests, sep="\n    ", flush=True)
 
     def cpu(self, *, with_scheduler: bool = True) -> float:
-        """Of the scheduler, and of the commands that have exited."""
+        """Return the CPU seconds of the exited child processes, and by default the scheduler's."""
         times = os.times()
         scheduler = stand.cpu_of_scheduler(self.admin) if with_scheduler else 0.0
         return scheduler + times.children_user + times.children_system
 
-    def healthy(self) -> Any:
-        """The members, followers first, once the cluster is healthy."""
+    def healthy_members(self) -> Any:
+        """Wait until the cluster is healthy, and return its members, followers first."""
         stats = functools.partial(stand.get, self.admin, "/stats")
         stand.until(lambda: stats().get("phase") == "healthy", "the cluster", POLL)
         return sorted(stats()["members"], key=lambda member: member["leader"])
@@ -182,66 +198,75 @@ class Run:
         raise SystemExit("bench: the scheduler does not stop sending requests")
 
     def await_segment(self, revision: int) -> None:
+        """Wait until a segment with `revision` has been uploaded."""
+
         def stored() -> bool:
             extents = filter(None, map(Extent.from_file_name, self.bucket.written))
             return any(extent.after < revision <= extent.last for extent in extents)
 
         stand.until(stored, "the change log")
 
-    def command(self, step: str, expected: str, *words: str) -> None:
+    def measure_command(self, step: str, expected: str, *arguments: str) -> None:
+        """Measure three runs of etcd-mesos-ctl, each of which must print `expected`."""
         ctl = [stand.PROJECT / "bin" / "etcd-mesos-ctl", f"-admin=127.0.0.1:{self.admin}"]
         for _ in range(3):
             with self.measuring(step):
-                done = subprocess.run([*ctl, *words], capture_output=True, text=True, check=False)
-            if done.returncode or expected not in done.stdout:
-                raise SystemExit(f"bench: {step}: {done.stdout}{done.stderr}")
+                result = subprocess.run(
+                    [*ctl, *arguments], capture_output=True, text=True, check=False
+                )
+            if result.returncode or expected not in result.stdout:
+                raise SystemExit(f"bench: {step}: {result.stdout}{result.stderr}")
 
-    def commands(self, member: Any) -> None:
+    def measure_commands(self, member: Any) -> None:
         revision = put(member)
         time.sleep(1.0)
         at = f"-at={iso_ms(time.time())}"  # noqa: TID251
         self.await_segment(put(member))
-        self.command("status", "healthy", "status")
+        self.measure_command("status", "healthy", "status")
         dry_run = "restore", at, "-over-living", "-dry-run", self.credentials
-        self.command("-at", f"revision {revision} as of", *dry_run)
-        self.command("changes", KEY, "changes", "-since=1m", self.credentials)
+        self.measure_command("-at", f"revision {revision} as of", *dry_run)
+        self.measure_command("changes", KEY, "changes", "-since=1m", self.credentials)
 
-    def reseed(self) -> None:
-        survivor, *others = self.healthy()
-        old = put(survivor)
-        self.await_segment(old)
+    def measure_reseed(self) -> None:
+        survivor, *others = self.healthy_members()
+        old_revision = put(survivor)
+        self.await_segment(old_revision)
         with self.measuring("reseed"):
-            stand.lose(others)
-            # A reseed raises the revision by far more than that.
-            stand.until(lambda: put(survivor) > old + 1000, "the new cluster", POLL)
+            stand.kill_and_remove_data(others)
+            # A reseed raises the revision by far more than 1000.
+            stand.until(lambda: put(survivor) > old_revision + 1000, "the new cluster", POLL)
 
 
 def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, Cost]]:
-    """The number of backups, and the cost of each step."""
-    (taken, keep), etcd = HISTORIES[history], options.etcd.resolve()
+    """Run every step with this history.  Return its number of backups, and the median costs."""
+    taken, keep = HISTORIES[history]
+    etcd = options.etcd.resolve()
     with (
         tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name,
-        stand.block_of_ports() as block,
-        memory_s3.running(DELAY) as bucket,
-        stand.mesos(folder := Path(name), MEMBERS, block) as mesos,
+        stand.block_of_ports() as first_port,
+        memory_s3.running(S3_DELAY_SECONDS) as bucket,
+        stand.mesos(folder := Path(name), MEMBERS, first_port) as mesos,
     ):
         (folder / "key").touch(0o600)
         (folder / "key").write_text("key:secret")
-        save_snapshot(etcd, folder / "first.db", block)
+        save_snapshot(etcd, folder / "first.db", first_port)
         credentials = f"-backup-credentials-file={folder}/key"
         flags = [credentials, "-backup-url=s3://bucket/etcd", "-backup-s3-region=us-east-1"]
         flags += [f"-backup-s3-endpoint=http://127.0.0.1:{bucket.server_port}"]
         flags += [f"-backup-keep={keep}", "-backup-drill-interval=0"]
-        scheduler = functools.partial(stand.scheduler, mesos, etcd, MEMBERS, folder, block, *flags)
+        scheduler = functools.partial(
+            stand.scheduler, mesos, etcd, MEMBERS, folder, first_port, *flags
+        )
         with scheduler(f"-restore-from=file://{folder}/first.db") as admin:
             run = Run(bucket, admin, credentials, options.requests)
-            member = run.healthy()[0]
+            member = run.healthy_members()[0]
             stand.until(lambda: stand.get(admin, "/v1/backups").get("backups"), "a backup", POLL)
             run.await_segment(put(member))
         count = add_history(bucket, taken, keep)
 
         @contextmanager
         def restarted(step: str) -> Iterator[None]:
+            """Run a new scheduler, and measure its start until it uploads a segment."""
             put(member)
             bucket.written.clear()
             with scheduler():
@@ -259,8 +284,8 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
                 run.await_pause()
             with run.measuring("idling"):
                 time.sleep(options.idle)
-            run.commands(member)
-            run.reseed()
+            run.measure_commands(member)
+            run.measure_reseed()
     return count, {
         step: tuple(map(statistics.median, zip(*costs, strict=True)))
         for step, costs in run.costs.items()
@@ -274,18 +299,19 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser.add_argument("-idle", type=float, default=60.0, help="seconds")
     parser.add_argument("-requests", action="store_true", help="print the requests of each step")
     parser.add_argument("etcd", type=Path)
-    options, floor = parser.parse_args(arguments), dict[str, Cost]()
+    options = parser.parse_args(arguments)
+    baseline = dict[str, Cost]()
     for history in options.only or HISTORIES:
         count, costs = measure(history, options)
-        floor = floor or costs
+        baseline = baseline or costs
         print(
             f"{count} backups, -backup-keep={HISTORIES[history][1]}, {stand.version(options.etcd)}"
         )
         print(" " * 12 + "".join(f"{name:>12}   ratio" for name in ("requests", "CPU", "seconds")))
         for step, cost in costs.items():
             cells = (
-                f"{round(ours, 2):12g}" + (f"{ours / base:8.1f}" if base else f"{'-':>8}")
-                for ours, base in zip(cost, floor[step], strict=True)
+                f"{round(value, 2):12g}" + (f"{value / base:8.1f}" if base else f"{'-':>8}")
+                for value, base in zip(cost, baseline[step], strict=True)
             )
             print(f"{step:12}{''.join(cells)}", flush=True)
 

@@ -1,18 +1,20 @@
-"""Time from the loss of a majority with its data to the first write to the new cluster, beside its
-floor measured in the same run.
+"""Measures the time from the loss of a majority and its data to the new cluster's first write.
 
     python bench/reseed.py [-size 3] [-runs 5] [-mebibytes 0,100,1024] ETCD [ETCD ...]
 
-The floor is the same done by a bare script that knows at once what happened and what to do: a live
-snapshot of the survivor, its end, the restore under a new token, a start on that, a write.
+The baseline ("floor") is a script that reacts at once.  It takes a live snapshot of the survivor,
+stops it, restores the snapshot under a new token, starts etcd on that, and writes.
 
-Ours is counted to the first write taken by the member that /members announces as the new cluster.
-The columns before it tell where the time goes: when the attempt was on record, when the survivor
-was to be held (its snapshot saved), when it was to be the seed (etcd stopped, its log read), and
-when a write was taken, whether announced or not.
+The other columns show when the scheduler's reseed reached each step:
 
-A survivor that led says so for up to 2 s more, and nothing begins before that is over: there is a
-table for one that did and one for one that did not.
+    noticed     the attempt was saved in the record
+    measured    the survivor's snapshot was saved, and its etcd was about to be stopped
+    held        etcd was stopped and its log read, and the survivor was chosen as the seed
+    written     the seed accepted a write
+    ours        the scheduler also announced the new cluster
+
+A surviving leader claims to lead for up to 2 s more, and the reseed waits for that to end.  So
+there is one table for a surviving follower, and one for a surviving leader.
 
 Those tables are for an empty database.  For each other size in -mebibytes, a table gives the
 CPU-seconds of the survivor's executor and of all that it runs, until the first write.  That floor
@@ -41,74 +43,88 @@ STAGES = ("measuring", "holding", "seeding")
 
 
 def main() -> None:
-    """Measure and print the tables; exit status 1 when a measurement does not come to its end."""
+    """Measure and print the tables.  The exit status is 1 if a measurement does not finish."""
     parser = argparse.ArgumentParser(add_help=False)
     parser.add_argument("-mebibytes", default="0,100,1024")
-    options, others = parser.parse_known_args()
-    about = "from the loss of a majority to the first write; -mebibytes=N,... sets the sizes"
+    options, arguments = parser.parse_known_args()
+    description = "from the loss of a majority to the first write; -mebibytes=N,... sets the sizes"
     for mebibytes in map(int, options.mebibytes.split(",")):
         if mebibytes:
             title = f"CPU time with {mebibytes} MiB; all but one of {{}} members killed".format
-            stand.measure(about, title, ("ours", "floor"), partial(_measure_cpu, mebibytes), others)
+            stand.measure(
+                description, title, ("ours", "floor"), partial(_measure_cpu, mebibytes), arguments
+            )
             continue
-        for led in (False, True):
+        for leader_survives in (False, True):
             columns = ("noticed", "measured", "held", "written", "ours", "floor")
-            stand.measure(about, partial(_title, led), columns, partial(_measure, led), others)
+            stand.measure(
+                description,
+                partial(_title, leader_survives),
+                columns,
+                partial(_measure, leader_survives),
+                arguments,
+            )
 
 
-def _title(led: bool, size: int) -> str:
-    return f"all but one of {size} members killed; the survivor {'led' if led else 'followed'}"
+def _title(leader_survives: bool, size: int) -> str:
+    role = "led" if leader_survives else "followed"
+    return f"all but one of {size} members killed; the survivor {role}"
 
 
-def _measure(led: bool, etcd: Path, size: int, block: int) -> tuple[float, ...]:
-    """Seconds of each column."""
+def _measure(leader_survives: bool, etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
+    """Measure one reseed of bare etcd and one by the scheduler, and return a row of seconds."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
-        floor = _bare(etcd, size, folder, block)
-        with stand.mesos(folder, size, block) as mesos:
-            with stand.scheduler(mesos, etcd, size, folder, block) as admin:
+        baseline = _time_bare_reseed(etcd, size, folder, first_port)
+        with stand.mesos(folder, size, first_port) as mesos:
+            with stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port:
                 record = folder / "record" / "etcd-bench" / "record.json"
-                return *_reseeded(admin, record, led), floor
+                return *_time_managed_reseed(admin_port, record, leader_survives), baseline
 
 
-def _measure_cpu(mebibytes: int, etcd: Path, size: int, block: int) -> tuple[float, float]:
-    """CPU-seconds of a reseed with that much data, and of its floor."""
+def _measure_cpu(mebibytes: int, etcd: Path, size: int, first_port: int) -> tuple[float, float]:
+    """Return the CPU seconds of a reseed of `mebibytes`, and of etcd --force-new-cluster."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
-        folder, disk = Path(name), f"-sandbox-disk-limit={max(4096, 5 * mebibytes)}"
+        folder = Path(name)
+        disk_flag = f"-sandbox-disk-limit={max(4096, 5 * mebibytes)}"
         with (
-            stand.mesos(folder, size, block) as mesos,
-            stand.scheduler(mesos, etcd, size, folder, block, disk) as admin,
+            stand.mesos(folder, size, first_port) as mesos,
+            stand.scheduler(mesos, etcd, size, folder, first_port, disk_flag) as admin_port,
         ):
             survivor, *others = sorted(
-                stand.healthy_members(admin), key=lambda member: member["leader"]
+                stand.healthy_members(admin_port), key=lambda member: member["leader"]
             )
             address = survivor["host"], survivor["clientPort"]
             _fill("http://{}:{}".format(*address), mebibytes)
-            stand.healthy_members(admin)
-            executor = stand.executor_of(survivor["sandbox"])
+            stand.healthy_members(admin_port)
+            executor = stand.executor_pid(survivor["sandbox"])
             before = _cpu_seconds(executor)
-            stand.lose(others)
+            stand.kill_and_remove_data(others)
             lost = [member["name"] for member in others]
+            # Keep one killed member's data for the baseline.
             Path(others[-1]["sandbox"], "lost", lost[-1]).rename(folder / "m0")
             stand.until(
-                lambda: _announced(admin, lost) and stand.accepts_write(*address), "the seed", 0.1
+                lambda: _is_announced(admin_port, lost) and stand.accepts_write(*address),
+                "the seed",
+                0.1,
             )
-            ours = _cpu_seconds(executor) - before
-        peer, client = ports = stand.bare_ports(block, 0)
+            reseed_cpu = _cpu_seconds(executor) - before
+        peer, client = ports = stand.bare_ports(first_port, 0)
         cluster = f"m0=http://127.0.0.1:{peer}"
         forced = stand.start_bare(
             etcd, folder, "m0", ports, cluster, options=["--force-new-cluster"]
         )
         try:
             stand.until(lambda: stand.accepts_write("127.0.0.1", client), "the forced cluster", 0.1)
-            return ours, _cpu_seconds(forced.process.pid)
+            return reseed_cpu, _cpu_seconds(forced.process.pid)
         finally:
             forced.kill()
 
 
 def _fill(url: str, mebibytes: int) -> None:
     """Write new keys of 1.7 kB, in transactions of 120, until the database has that size."""
-    gateway, value = Gateway(url, stand.LIMIT), base64.b64encode(os.urandom(1700)).decode()
+    gateway = Gateway(url, stand.LIMIT)
+    value = base64.b64encode(os.urandom(1700)).decode()
     while (status := gateway.status()).db_size < mebibytes << 20:
         keys = (base64.b64encode(b"/%07d/%03d" % (status.revision, n)) for n in range(120))
         puts = [{"request_put": {"key": key.decode(), "value": value}} for key in keys]
@@ -116,18 +132,20 @@ def _fill(url: str, mebibytes: int) -> None:
 
 
 def _cpu_seconds(pid: int) -> float:
-    """Of a process and its children, including those that have exited."""
+    """Return the CPU seconds of a process and its children, including those that have exited."""
     ticks = 0
     for path in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
             fields = path.read_text().rpartition(")")[2].split()
+            # Field 1 is the parent's pid.  Fields 11 to 14 are utime, stime, cutime and cstime.
             if str(pid) in (path.parent.name, fields[1]):
                 ticks += sum(map(int, fields[11:15]))
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
-def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
-    members = stand.start_bare_cluster(etcd, size, folder, block)
+def _time_bare_reseed(etcd: Path, size: int, folder: Path, first_port: int) -> float:
+    """Reseed a bare cluster from one survivor, and return the seconds until it accepts a write."""
+    members = stand.start_bare_cluster(etcd, size, folder, first_port)
     survivor, *others = members
     url = f"http://127.0.0.1:{survivor.client}"
     stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "a write before")
@@ -145,9 +163,9 @@ def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
     (folder / "m0-again").rename(folder / "m0")
     seed = stand.start_bare(etcd, folder, "m0", (survivor.peer, survivor.client), cluster)
     stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "the bare seed")
-    taken = time.monotonic() - began
+    elapsed = time.monotonic() - began
     seed.kill()
-    return taken
+    return elapsed
 
 
 def _restore(etcd: Path, snapshot: Path, data: Path, cluster: str) -> None:
@@ -167,25 +185,25 @@ def _restore(etcd: Path, snapshot: Path, data: Path, cluster: str) -> None:
     )
 
 
-def _reseeded(admin: int, record: Path, led: bool) -> tuple[float, ...]:
-    """Kill the executors of all members but one, the leader or another; seconds until each step."""
-    members = stand.healthy_members(admin)
-    survivor = next(member for member in members if member["leader"] is led)
+def _time_managed_reseed(admin_port: int, record: Path, leader_survives: bool) -> tuple[float, ...]:
+    """Kill all members but one and remove their data.  Return the seconds until each step."""
+    members = stand.healthy_members(admin_port)
+    survivor = next(member for member in members if member["leader"] is leader_survives)
     others = [member for member in members if member is not survivor]
     stand.until(
         lambda: stand.accepts_write(survivor["host"], survivor["clientPort"]), "a write before"
     )
-    gone = [member["name"] for member in others]
+    lost_names = [member["name"] for member in others]
     reached: dict[str, float] = {}
     began = time.monotonic()
-    stand.lose(others)
+    stand.kill_and_remove_data(others)
     while "announced" not in reached:
         now = time.monotonic() - began
-        for step in _steps(record):
+        for step in _stages_reached(record):
             reached.setdefault(step, now)
         if "seeding" in reached and stand.accepts_write(survivor["host"], survivor["clientPort"]):
             reached.setdefault("written", time.monotonic() - began)
-        if "written" in reached and _announced(admin, gone):
+        if "written" in reached and _is_announced(admin_port, lost_names):
             reached.setdefault("announced", time.monotonic() - began)
         if now > stand.LIMIT:
             raise SystemExit(f"bench: no new cluster within {stand.LIMIT:g} s: {reached}")
@@ -193,8 +211,8 @@ def _reseeded(admin: int, record: Path, led: bool) -> tuple[float, ...]:
     return tuple(reached[step] for step in (*STAGES, "written", "announced"))
 
 
-def _steps(record: Path) -> tuple[str, ...]:
-    """The stages that the attempt on record has come to, or has passed."""
+def _stages_reached(record: Path) -> tuple[str, ...]:
+    """Return the stages that the reseed has reached so far, according to the record file."""
     with suppress(OSError, ValueError):
         stored = json.loads(record.read_text())["record"]
         if stored["reseeds"]:
@@ -204,10 +222,10 @@ def _steps(record: Path) -> tuple[str, ...]:
     return ()
 
 
-def _announced(admin: int, gone: list[str]) -> bool:
-    """Whether /stats shows the new cluster, which nobody of the past belongs to."""
-    members = [member["name"] for member in stand.get(admin, "/stats").get("members", [])]
-    return bool(members) and not set(gone) & set(members)
+def _is_announced(admin_port: int, lost_names: list[str]) -> bool:
+    """Return whether /stats shows the new cluster, which has none of the lost members."""
+    members = [member["name"] for member in stand.get(admin_port, "/stats").get("members", [])]
+    return bool(members) and not set(lost_names) & set(members)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,10 @@
-"""Time that a member takes to serve again on its own data, beside bare etcd on the same data.
+"""Measures how long a member takes to restart with its data, compared with bare etcd.
 
     python bench/restart.py [-size 3] [-runs 5] ETCD [ETCD ...]
 
-One executor is killed, and its member goes on from what it left.  "killed" counts from there, all
-else from the start of the etcd process.  The floor is a bare etcd that is killed, and started again
-on its data.  Both have taken 64 writes of 1 MiB.
+One executor is killed, and its member restarts with its data.  The column "killed" counts from the
+kill, and the others from the start of the etcd process.  The baseline ("floor") is a bare etcd that
+is killed and restarted with its data.  Both clusters have taken 64 writes of 1 MiB.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ WRITES = 64
 
 
 def main() -> None:
-    """Measure and print a table; exit status 1 when a measurement does not come to its end."""
+    """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
     stand.measure(
         "time until a member serves again on its own data",
         lambda size: f"one of {size} members started again",
@@ -36,47 +36,51 @@ def main() -> None:
     )
 
 
-def _measure(etcd: Path, size: int, block: int) -> tuple[float, ...]:
-    """Seconds of each column."""
+def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
+    """Measure one restart of bare etcd and one by the scheduler, and return a row of seconds."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
-        floor = _bare(etcd, size, folder, block)
+        baseline = _time_bare_restart(etcd, size, folder, first_port)
         with (
-            stand.mesos(folder, size, block) as mesos,
-            stand.scheduler(mesos, etcd, size, folder, block) as admin,
+            stand.mesos(folder, size, first_port) as mesos,
+            stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port,
         ):
-            return *_ours(admin), floor
+            return *_time_managed_restart(admin_port), baseline
 
 
-def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
-    members = stand.start_bare_cluster(etcd, size, folder, block)
+def _time_bare_restart(etcd: Path, size: int, folder: Path, first_port: int) -> float:
+    members = stand.start_bare_cluster(etcd, size, folder, first_port)
     _fill("127.0.0.1", members[0].client)
     victim = members.pop()
     victim.kill()
     ports = (victim.peer, victim.client)
     began = time.monotonic()
+    # etcd ignores the initial cluster when it has data.
     members.append(stand.start_bare(etcd, folder, victim.name, ports, f"{victim.name}=http://x:1"))
     stand.until(functools.partial(_serves, "127.0.0.1", victim.client), "bare etcd")
-    taken = time.monotonic() - began
+    elapsed = time.monotonic() - began
     for member in members:
         member.kill()
-    return taken
+    return elapsed
 
 
-def _ours(admin: int) -> tuple[float, float]:
-    """Seconds from the kill, and from the start of the new etcd."""
-    stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler")
-    members = stand.get(admin, "/stats")["members"]
+def _time_managed_restart(admin_port: int) -> tuple[float, float]:
+    """Kill a follower's executor, and wait until the member serves again.
+
+    Return the seconds since the kill, and since the start of the new etcd process.
+    """
+    stand.until(lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
+    members = stand.get(admin_port, "/stats")["members"]
     _fill(members[0]["host"], members[0]["clientPort"])
     victim = next(member for member in members[1:] if not member["leader"])
-    executor = stand.executor_of(victim["sandbox"])
-    killed = _now()
+    executor = stand.executor_pid(victim["sandbox"])
+    killed_at = _now()
     os.kill(executor, signal.SIGKILL)
     serves = functools.partial(_serves, victim["host"], victim["clientPort"])
     stand.until(lambda: not serves(), "the end of the member")
     stand.until(serves, "the member")
-    served = _now()
-    return served - killed, served - _start_of(f"--name={victim['name']}")
+    served_at = _now()
+    return served_at - killed_at, served_at - _process_start_time(f"--name={victim['name']}")
 
 
 def _now() -> float:
@@ -88,10 +92,10 @@ def _fill(host: str, port: int) -> None:
     for number in range(WRITES):
         key = base64.b64encode(f"key{number % 8}".encode()).decode()
         connection.request("POST", "/v3/kv/put", json.dumps({"key": key, "value": VALUE}))
-        answer = connection.getresponse()
-        if answer.status != http.client.OK:
-            raise SystemExit(f"bench: a write was refused: {answer.read()!r}")
-        answer.read()
+        response = connection.getresponse()
+        if response.status != http.client.OK:
+            raise SystemExit(f"bench: a write was refused: {response.read()!r}")
+        response.read()
     connection.close()
 
 
@@ -106,8 +110,8 @@ def _serves(host: str, port: int) -> bool:
         connection.close()
 
 
-def _start_of(argument: str) -> float:
-    """When the process with that argument was started (Unix time)."""
+def _process_start_time(argument: str) -> float:
+    """Return the Unix time at which the process with `argument` on its command line started."""
     booted = _now() - time.clock_gettime(time.CLOCK_BOOTTIME)
     for entry in Path("/proc").iterdir():
         try:

@@ -1,9 +1,9 @@
-"""How quick the simulated etcd is, on one core.
+"""Measures the speed of the simulated etcd on one core.
 
     python bench/simulated_etcd.py [-seconds 2.0]
 
-Virtual seconds per second of a healthy cluster of three, idle and under a controller's probes;
-elections, acknowledged writes and status calls per second.
+It prints the virtual seconds per second of a healthy cluster of three, both idle and under a
+controller's probes.  It also prints elections, writes, status calls and bootstraps per second.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdOptions, EtcdPro
 
 VERSION = "3.5.30"
 SIZE = 3
-Once: TypeAlias = Callable[[], float]
-"""Does it one time more, and says how much that was."""
+Workload: TypeAlias = Callable[[], float]
+"""A function that runs one iteration, and returns its virtual seconds or number of operations."""
 
 
 def main() -> None:
@@ -30,7 +30,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="how quick the simulated etcd is")
     parser.add_argument("-seconds", type=float, default=2.0)
     seconds = parser.parse_args().seconds
-    for name, unit, figure in (
+    for name, unit, create_workload in (
         ("idle", "virtual s/s", idle),
         ("probed every 5 s", "virtual s/s", probed),
         ("elections", "1/s", elections),
@@ -38,7 +38,7 @@ def main() -> None:
         ("status calls", "1/s", statuses),
         ("bootstraps of three", "1/s", bootstraps),
     ):
-        print(f"{name:24} {_rate(seconds, figure()):14,.0f} {unit}")
+        print(f"{name:24} {_rate(seconds, create_workload()):14,.0f} {unit}")
 
 
 class World:
@@ -55,10 +55,10 @@ class World:
         for number in range(SIZE):
             self.hosts.add(f"h{number}")
         self.processes = [self.start(number) for number in range(SIZE)]
-        self.clock.run_while(lambda: not all(one.ready for one in self.processes), 60.0)
+        self.clock.run_while(lambda: not all(process.ready for process in self.processes), 60.0)
 
     def start(self, number: int) -> EtcdProcess:
-        """Start a member, once or again."""
+        """Start or restart a member."""
         options = EtcdOptions(
             name=f"m{number}",
             data_directory="/data",
@@ -68,46 +68,47 @@ class World:
         )
         return self.etcd.start(self.hosts[f"h{number}"], options, VERSION)
 
-    def wait(self, answers: list[object]) -> None:
-        """Until something is answered."""
-        self.clock.run_while(lambda: not answers, self.clock.now + 10.0)
+    def wait(self, responses: list[object]) -> None:
+        """Run the clock until `responses` has an entry, for at most 10 virtual seconds."""
+        self.clock.run_while(lambda: not responses, self.clock.now + 10.0)
 
 
-def _rate(seconds: float, once: Once) -> float:
-    """What `once` returns, summed up, per second, done again for that many `seconds`."""
-    began, done = time.perf_counter(), 0.0
-    while (passed := time.perf_counter() - began) < seconds:
-        done += once()
-    return done / passed
+def _rate(seconds: float, run_once: Workload) -> float:
+    """Repeat a workload for `seconds`, and return the amount of work per second."""
+    began = time.perf_counter()
+    done = 0.0
+    while (elapsed := time.perf_counter() - began) < seconds:
+        done += run_once()
+    return done / elapsed
 
 
-def idle() -> Once:
-    """Nothing happens: an hour at a time."""
+def idle() -> Workload:
+    """Return a workload that leaves a cluster idle for a virtual hour."""
     world = World()
 
-    def once() -> float:
+    def run_once() -> float:
         world.clock.run_until(world.clock.now + 3600.0)
         return 3600.0
 
-    return once
+    return run_once
 
 
-def probed() -> Once:
-    """Every 5 s a status of each member and a progress probe."""
+def probed() -> Workload:
+    """Return a workload that sends one round of status and progress probes, and waits 5 s."""
     world = World()
 
-    def once() -> float:
+    def run_once() -> float:
         for number in range(SIZE):
             world.client.status(f"http://h{number}:2379", lambda _: None)
         world.client.prove_progress("http://h0:2379", lambda _: None)
         world.clock.run_until(world.clock.now + 5.0)
         return 5.0
 
-    return once
+    return run_once
 
 
-def elections() -> Once:
-    """Kill the leader, start it again, wait for the next."""
+def elections() -> Workload:
+    """Return a workload that kills the leader, waits for a new one, and restarts the member."""
     world = World()
 
     def leader() -> int | None:
@@ -116,7 +117,7 @@ def elections() -> Once:
                 return number
         return None
 
-    def once() -> float:
+    def run_once() -> float:
         number = leader()
         assert number is not None
         world.processes[number].kill()
@@ -126,49 +127,49 @@ def elections() -> Once:
         world.clock.run_while(lambda: not process.ready, world.clock.now + 60.0)
         return 1.0
 
-    return once
+    return run_once
 
 
-def writes() -> Once:
-    """One client, one write after the other, through a follower or the leader."""
+def writes() -> Workload:
+    """Return a workload that makes one write, through each member in turn."""
     world = World()
     count = 0
 
-    def once() -> float:
+    def run_once() -> float:
         nonlocal count
         count += 1
-        answers: list[object] = []
-        world.client.put(f"http://h{count % SIZE}:2379", f"k{count}", answers.append)
-        world.wait(answers)
+        responses: list[object] = []
+        world.client.put(f"http://h{count % SIZE}:2379", f"k{count}", responses.append)
+        world.wait(responses)
         return 1.0
 
-    return once
+    return run_once
 
 
-def statuses() -> Once:
-    """One client, one status after the other."""
+def statuses() -> Workload:
+    """Return a workload that makes one status call."""
     world = World()
 
-    def once() -> float:
-        answers: list[object] = []
-        world.client.status("http://h0:2379", answers.append)
-        world.wait(answers)
+    def run_once() -> float:
+        responses: list[object] = []
+        world.client.status("http://h0:2379", responses.append)
+        world.wait(responses)
         return 1.0
 
-    return once
+    return run_once
 
 
-def bootstraps() -> Once:
-    """From nothing to three members that serve."""
+def bootstraps() -> Workload:
+    """Return a workload that bootstraps a new cluster of three members."""
     seed = 0
 
-    def once() -> float:
+    def run_once() -> float:
         nonlocal seed
         seed += 1
         World(seed)
         return 1.0
 
-    return once
+    return run_once
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""How fast the simulation is on one core: schedules per second, and times real time.
+"""Measures the simulation's speed on one core, in schedules per second and multiples of real time.
 
     python bench/simulation.py [-seeds 200] [-cluster-size 3] [-profile]
 
@@ -21,14 +21,13 @@ from etcdmesos.simulation.schedule import Report
 from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
 
-QUIET = 3600.0
-"""Virtual seconds of a healthy cluster without faults: the other end of the scale."""
-SHOWN = 30
-"""Lines of a profile."""
+QUIET_SECONDS = 3600.0
+"""The virtual duration of a run without faults, which shows the best case."""
+PROFILE_LINES = 30
 
 
 def main() -> None:
-    """Measure and print."""
+    """Print the simulation's speed with random faults, and without faults."""
     parser = argparse.ArgumentParser(description="speed of the simulation on one core")
     parser.add_argument("-seeds", type=int, default=200)
     parser.add_argument("-cluster-size", type=int, default=3)
@@ -37,30 +36,33 @@ def main() -> None:
     real_cores()  # reads the charts
     profile = cProfile.Profile() if arguments.profile else None
     with profile or nullcontext():
-        report, seconds = _schedules(arguments.seeds, arguments.cluster_size)
+        report, seconds = _time_schedules(arguments.seeds, arguments.cluster_size)
     if profile is not None:
-        pstats.Stats(profile).sort_stats("tottime").print_stats(SHOWN)
+        pstats.Stats(profile).sort_stats("tottime").print_stats(PROFILE_LINES)
     print(f"cluster-size {arguments.cluster_size}, {arguments.seeds} schedules, one core")
     print(f"  {report.full_schedules / seconds:8.1f} full schedules/s (of {report.full_schedules})")
     print(f"  {report.simulated_seconds / seconds:8.0f} times real time")
     print(f"  {report.steps / seconds:8.0f} steps/s, {report.steps / report.schedules:.0f} each")
     print(f"  {len(report.violations):8d} violations")
-    quiet = _quiet(arguments.cluster_size)
-    print(f"one healthy cluster for {QUIET:g} s: {QUIET / quiet:.0f} times real time")
+    quiet_cpu = _time_quiet_cluster(arguments.cluster_size)
+    speedup = QUIET_SECONDS / quiet_cpu
+    print(f"one healthy cluster for {QUIET_SECONDS:g} s: {speedup:.0f} times real time")
 
 
-def _schedules(seeds: int, cluster_size: int) -> tuple[Report, float]:
-    report, began = Report(), time.process_time()
+def _time_schedules(seeds: int, cluster_size: int) -> tuple[Report, float]:
+    """Run one schedule for each seed, and return their report and CPU seconds."""
+    report = Report()
+    began = time.process_time()
     for seed in range(seeds):
         report.add(schedule.run(draw(seed, registered(), cluster_size)))
     return report, time.process_time() - began
 
 
-def _quiet(cluster_size: int) -> float:
+def _time_quiet_cluster(cluster_size: int) -> float:
     world = World(Options(cluster_size=cluster_size, agents=cluster_size + 1))
     world.start()
     began = time.process_time()
-    world.run(QUIET)
+    world.run(QUIET_SECONDS)
     return time.process_time() - began
 
 

@@ -1,4 +1,4 @@
-"""The memory and scratch space that a scheduler needs for the change log, a drill and a restore.
+"""Measures a scheduler's memory and scratch space for the change log, a drill and a restore.
 
     python bench/sizing.py [-keys 100000] [-value-bytes 8000] ETCD
 
@@ -23,8 +23,9 @@ import stand
 
 from etcdmesos.adapters.etcd.client import cluster_client
 
-BATCH = 100
-SAMPLE, LIMIT = 0.05, 600.0
+BATCH_KEYS = 100
+SAMPLE_SECONDS = 0.05
+TIMEOUT_SECONDS = 600.0
 
 
 def main() -> None:
@@ -35,7 +36,7 @@ def main() -> None:
     parser.add_argument("etcd", type=Path)
     options = parser.parse_args()
     print(f"{options.keys} keys of {options.value_bytes} bytes, {stand.version(options.etcd)}")
-    with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as block:
+    with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as first_port:
         folder = Path(name).resolve()
         (folder / "scratch").mkdir()
         flags = (
@@ -46,38 +47,46 @@ def main() -> None:
             "-sandbox-disk-limit=8000",
         )
         with (
-            stand.mesos(folder, 1, block) as mesos,
-            stand.scheduler(mesos, options.etcd.resolve(), 1, folder, block, *flags) as admin,
+            stand.mesos(folder, 1, first_port) as mesos,
+            stand.scheduler(
+                mesos, options.etcd.resolve(), 1, folder, first_port, *flags
+            ) as admin_port,
         ):
-            _measure(admin, folder, options.keys, options.value_bytes)
+            _measure(admin_port, folder, options.keys, options.value_bytes)
 
 
-def _measure(admin: int, folder: Path, keys: int, value_bytes: int) -> None:
+def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None:
+    """Print the scheduler's peak usage when idle, and during writes, a drill and a restore."""
+
     def ctl(*arguments: str) -> None:
-        if (result := stand.ctl(admin, folder, *arguments)).returncode:
+        if (result := stand.ctl(admin_port, folder, *arguments)).returncode:
             raise SystemExit(f"bench: {result.stderr.strip()}")
 
     def drill() -> None:
         ctl("backup", "now", "-wait")
         newest = max(folder.glob("backups/bench/*.db"))
-        stand.until(newest.with_suffix(".drill").exists, "the drill", 0.2, LIMIT)
+        stand.until(newest.with_suffix(".drill").exists, "the drill", 0.2, TIMEOUT_SECONDS)
 
-    (member,) = stand.healthy_members(admin)
-    report = partial(_report, stand.scheduler_pid(admin), folder / "scratch")
+    (member,) = stand.healthy_members(admin_port)
+    report = partial(_report, stand.scheduler_pid(admin_port), folder / "scratch")
     drill()
     report("idle", partial(ctl, "status"))
-    with cluster_client([f"http://{member['host']}:{member['clientPort']}"], LIMIT) as client:
+    with cluster_client(
+        [f"http://{member['host']}:{member['clientPort']}"], TIMEOUT_SECONDS
+    ) as client:
 
         def write(count: int) -> None:
-            for first in range(0, count, BATCH):
-                names = (f"/registry/objects/default/{n:014}" for n in range(first, first + BATCH))
+            for first in range(0, count, BATCH_KEYS):
+                names = (
+                    f"/registry/objects/default/{n:014}" for n in range(first, first + BATCH_KEYS)
+                )
                 puts = [client.transactions.put(name, os.urandom(value_bytes)) for name in names]
                 client.transaction([], puts, [])
 
         report("writes", partial(write, keys))
         print(f"database: {client.status().db_size >> 20} MiB")
         report("backup and drill", drill)
-        write(2 * BATCH)
+        write(2 * BATCH_KEYS)
         revision = client.get_response("any").header.revision - 1
     report("restore -at", partial(ctl, "restore", f"-at={revision}", "-over-living", "-wait"))
 
@@ -87,7 +96,7 @@ def _report(pid: int, scratch: Path, name: str, step: Callable[[], None]) -> Non
     samples = [_sample(pid, scratch)]
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(step)
-        while wait([running], SAMPLE).not_done:
+        while wait([running], SAMPLE_SECONDS).not_done:
             samples.append(_sample(pid, scratch))
         running.result()
     anonymous, mapped, disk = (max(column) >> 20 for column in zip(*samples, strict=True))

@@ -1,6 +1,7 @@
-"""What the benchmarks share: bare etcd, a trivial task, the scheduler's daemon, and a table.
+"""Shared helpers of the benchmarks: they run etcd, Mesos and the daemons, and print tables.
 
-Nothing here says what is fast: every figure is printed beside a floor of the same run.
+There are no fixed targets.  Each figure is printed beside a baseline ("floor") from the same run.
+A "bare" etcd is started directly, without Mesos or a scheduler.
 """
 
 from __future__ import annotations
@@ -34,26 +35,28 @@ from etcdmesos.mesos.json_text import RecordIoDecoder
 
 PROJECT = Path(__file__).resolve().parent.parent
 APACHE_MESOS = PROJECT / ".cache" / "mesos"
-"""Where `make mesos` puts it."""
+"""The folder into which `make mesos` downloads Apache Mesos."""
 LIMIT = 60.0
-"""Seconds after which a measurement is given up."""
+"""The timeout of a measurement, in seconds."""
 POLL = 0.01
-BARE, ADMIN, PROXY = 900, 990, 991
-"""Within the block of ports of a run: those of bare members, the scheduler and proxies."""
+
+# Offsets within a run's block of ports.
+BARE_OFFSET = 900
+ADMIN_OFFSET = 990
+PROXY_OFFSET = 991
 
 
 def measure(
     description: str,
     title: Callable[[int], str],
     columns: Iterable[str],
-    row: Callable[[Path, int, int], tuple[float, ...]],
+    measure_row: Callable[[Path, int, int], tuple[float, ...]],
     arguments: Sequence[str] | None = None,
     unit: str = "s",
 ) -> None:
-    """A benchmark's command line: a table for each etcd named on it.
+    """Parse a benchmark's command line, and print a table for each etcd on it.
 
-    `row(etcd, size, block)` is one run, on the block of ports from `block`; `title(size)` says
-    what is measured.
+    `measure_row(etcd, size, first_port)` does one run.  `title(size)` returns the table's heading.
     """
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("-size", type=int, default=3)
@@ -61,30 +64,33 @@ def measure(
     parser.add_argument("etcd", nargs="+", type=Path)
     options = parser.parse_args(arguments)
     for etcd in options.etcd:
-        with block_of_ports() as block:
-            rows = [row(etcd.resolve(), options.size, block) for _ in range(options.runs)]
-        which = "Apache Mesos" if _has_apache_mesos() else "the embedded Mesos"
-        print_table(f"{title(options.size)}, {version(etcd)}, {which}", columns, rows, unit)
+        with block_of_ports() as first_port:
+            rows = [
+                measure_row(etcd.resolve(), options.size, first_port) for _ in range(options.runs)
+            ]
+        mesos_name = "Apache Mesos" if _has_apache_mesos() else "the embedded Mesos"
+        print_table(f"{title(options.size)}, {version(etcd)}, {mesos_name}", columns, rows, unit)
 
 
 def print_table(
     title: str, columns: Iterable[str], rows: list[tuple[float, ...]], unit: str = "s"
 ) -> None:
-    """Minimum, median and maximum of each column.
+    """Print the minimum, median and maximum of each column.
 
-    The last two columns of `rows` are ours and the floor; their ratio, row by row, comes last.
+    The last two values of a row are the measurement and its baseline.  Their ratio is added as a
+    further column.
     """
     print(title)
     print(" " * 8 + "".join(f"{column:>12}" for column in (*columns, "ratio")))
-    for name, pick in (("min", min), ("median", statistics.median), ("max", max)):
-        figures = [pick(column) for column in zip(*rows, strict=True)]
-        ratio = pick([row[-2] / row[-1] for row in rows])
-        shown = "".join(f"{figure:{12 - len(unit)}.3f}{unit}" for figure in figures)
-        print(f"{name:8}{shown}{ratio:12.2f}")
+    for name, statistic in (("min", min), ("median", statistics.median), ("max", max)):
+        figures = [statistic(column) for column in zip(*rows, strict=True)]
+        ratio = statistic([row[-2] / row[-1] for row in rows])
+        cells = "".join(f"{figure:{12 - len(unit)}.3f}{unit}" for figure in figures)
+        print(f"{name:8}{cells}{ratio:12.2f}")
 
 
 def version(etcd: Path) -> str:
-    """The first line of `etcd --version`."""
+    """Return the first line of `etcd --version`."""
     output = subprocess.run([etcd, "--version"], capture_output=True, text=True, check=True)
     return output.stdout.splitlines()[0]
 
@@ -95,22 +101,22 @@ def _has_apache_mesos() -> bool:
 
 @contextmanager
 def mesos(
-    folder: Path, agents: int, block: int, **options: Any
+    folder: Path, agents: int, first_port: int, **options: Any
 ) -> Iterator[EmbeddedMesos | LocalMesos]:
-    """Apache Mesos where it was fetched, otherwise the embedded one."""
-    options |= {"master_port": 0, "agent_port": 0, "agents": agents, "first_port": block}
+    """Run Apache Mesos if it has been downloaded, and otherwise the embedded Mesos."""
+    options |= {"master_port": 0, "agent_port": 0, "agents": agents, "first_port": first_port}
     running = (
         apache_mesos.running(APACHE_MESOS, folder / "mesos", **options)
         if _has_apache_mesos()
         else embedded.running(folder / "mesos", **options)
     )
-    with running as made:
-        yield made
+    with running as instance:
+        yield instance
 
 
 @frozen
 class BareMember:
-    """One etcd process, started by no controller."""
+    """An etcd process that runs without a scheduler.  `peer` and `client` are its ports."""
 
     name: str
     peer: int
@@ -149,14 +155,14 @@ def start_bare(
     return BareMember(name, peer, client, subprocess.Popen(command, stdout=null, stderr=null))
 
 
-def start_bare_cluster(etcd: Path, size: int, folder: Path, block: int) -> list[BareMember]:
-    """`size` new members, m0 and following, once /health of each is true.
+def start_bare_cluster(etcd: Path, size: int, folder: Path, first_port: int) -> list[BareMember]:
+    """Start `size` new members, named m0, m1 and so on, and wait until all are healthy.
 
-    Each is started as soon as the one before answers its peers.  A new member asks every other that
-    listens, for up to a second each, before it answers itself: started at the very same moment
-    they would wait for each other, for one second or two, by chance.
+    Each starts as soon as the previous one answers its peers.  A new member queries every listening
+    peer, for up to a second each, before it answers queries itself.  So members that start together
+    would wait for each other, which randomly adds a second or two.
     """
-    ports = [bare_ports(block, number) for number in range(size)]
+    ports = [bare_ports(first_port, number) for number in range(size)]
     cluster = ",".join(f"m{i}=http://127.0.0.1:{peer}" for i, (peer, _) in enumerate(ports))
     members = []
     for number, pair in enumerate(ports):
@@ -167,9 +173,9 @@ def start_bare_cluster(etcd: Path, size: int, folder: Path, block: int) -> list[
     return members
 
 
-def bare_ports(block: int, number: int) -> tuple[int, int]:
-    """Of bare member `number`, for peers and clients."""
-    return block + BARE + 2 * number, block + BARE + 2 * number + 1
+def bare_ports(first_port: int, number: int) -> tuple[int, int]:
+    """Return the peer port and the client port of bare member `number`."""
+    return first_port + BARE_OFFSET + 2 * number, first_port + BARE_OFFSET + 2 * number + 1
 
 
 def _answers_peers(member: BareMember) -> bool:
@@ -180,38 +186,38 @@ def _serves(member: BareMember) -> bool:
     return bool(get(member.client, "/health").get("health") == "true")
 
 
-def trivial_task(mesos: EmbeddedMesos | LocalMesos) -> float:
-    """From the moment an offer arrives until a `sleep` launched on it is TASK_RUNNING."""
+def time_trivial_task(mesos: EmbeddedMesos | LocalMesos) -> float:
+    """Launch a `sleep` task, and return the seconds from its offer until TASK_RUNNING."""
     host, port = mesos.master.split(":")
     info = {"user": "root", "name": "bench", "checkpoint": True}
     connection = http.client.HTTPConnection(host, int(port), timeout=LIMIT)
     subscribe = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
     headers = {"Content-Type": "application/json", "Accept": "application/json"}
     connection.request("POST", "/api/v1/scheduler", json.dumps(subscribe), headers)
-    answer = connection.getresponse()
-    headers["Mesos-Stream-Id"] = answer.headers["Mesos-Stream-Id"]
+    response = connection.getresponse()
+    headers["Mesos-Stream-Id"] = response.headers["Mesos-Stream-Id"]
     framework: dict[str, str] = {}
     began = 0.0
-    for event in _events(answer):
+    for event in _read_events(response):
         if event["type"] == "SUBSCRIBED":
             framework = event["subscribed"]["framework_id"]
         elif event["type"] == "OFFERS" and not began:
             began = time.monotonic()
-            _call(mesos, headers, _launch(framework, event["offers"]["offers"][0]))
+            _send_call(mesos, headers, _launch_call(framework, event["offers"]["offers"][0]))
         elif event["type"] == "UPDATE":
             status = event["update"]["status"]
             if status["state"] == "TASK_RUNNING":
-                taken = time.monotonic() - began
-                _call(mesos, headers, {"type": "TEARDOWN", "framework_id": framework})
+                elapsed = time.monotonic() - began
+                _send_call(mesos, headers, {"type": "TEARDOWN", "framework_id": framework})
                 connection.close()
-                return taken
+                return elapsed
             acknowledge = {k: status[k] for k in ("agent_id", "task_id", "uuid")}
             call = {"type": "ACKNOWLEDGE", "framework_id": framework, "acknowledge": acknowledge}
-            _call(mesos, headers, call)
+            _send_call(mesos, headers, call)
     raise SystemExit("bench: the trivial task did not run")
 
 
-def _launch(framework: dict[str, str], offer: dict[str, Any]) -> dict[str, Any]:
+def _launch_call(framework: dict[str, str], offer: dict[str, Any]) -> dict[str, Any]:
     task = {
         "name": "trivial",
         "task_id": {"value": "trivial"},
@@ -229,10 +235,15 @@ def _launch(framework: dict[str, str], offer: dict[str, Any]) -> dict[str, Any]:
 
 @contextmanager
 def scheduler(
-    mesos: EmbeddedMesos | LocalMesos, etcd: Path, size: int, folder: Path, block: int, *flags: str
+    mesos: EmbeddedMesos | LocalMesos,
+    etcd: Path,
+    size: int,
+    folder: Path,
+    first_port: int,
+    *flags: str,
 ) -> Iterator[int]:
-    """The scheduler's daemon; gives the port of its admin interface at once."""
-    admin = block + ADMIN
+    """Run the scheduler, and yield its admin port without waiting for it to listen."""
+    admin_port = first_port + ADMIN_OFFSET
     command = [
         str(PROJECT / "bin" / "etcd-mesos-scheduler"),
         f"-master={mesos.master}",
@@ -240,7 +251,7 @@ def scheduler(
         "-cluster-name=bench",
         f"-executor-bin={PROJECT}/bin/etcd-mesos-executor",
         f"-etcd-bin={etcd}",
-        f"-admin-port={admin}",
+        f"-admin-port={admin_port}",
         "-artifact-port=0",
         f"-zk-framework-persist=file://{folder}/record",
         *flags,
@@ -248,7 +259,7 @@ def scheduler(
     with (folder / "scheduler.log").open("wb") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output)
         try:
-            yield admin
+            yield admin_port
         finally:
             process.terminate()
             process.wait(20)
@@ -258,7 +269,7 @@ def scheduler(
 def proxy(
     master: str, etcd: Path, folder: Path, port: int, front: str, *flags: str
 ) -> Iterator[str]:
-    """The proxy's daemon; gives its address once it serves."""
+    """Run the proxy, and yield its address once it serves."""
     command = [
         str(PROJECT / "bin" / "etcd-mesos-proxy"),
         f"-master={master}",
@@ -287,30 +298,30 @@ def token_flag(folder: Path) -> str:
     return f"-admin-token-file={token}"
 
 
-def ctl(admin: int, folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+def ctl(admin_port: int, folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run etcd-mesos-ctl against the scheduler with this admin port."""
-    flags = f"-admin=127.0.0.1:{admin}", f"-token-file={folder}/token"
+    flags = f"-admin=127.0.0.1:{admin_port}", f"-token-file={folder}/token"
     command = [str(PROJECT / "bin" / "etcd-mesos-ctl"), *flags, *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-def cpu_of_scheduler(admin: int) -> float:
-    """The CPU seconds that the scheduler with this admin port has used."""
-    fields = Path(f"/proc/{scheduler_pid(admin)}/stat").read_text().rpartition(")")[2].split()
+def cpu_of_scheduler(admin_port: int) -> float:
+    """Return the CPU seconds that the scheduler with this admin port has used."""
+    fields = Path(f"/proc/{scheduler_pid(admin_port)}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def scheduler_pid(admin: int) -> int:
-    """The process ID of the scheduler with this admin port."""
+def scheduler_pid(admin_port: int) -> int:
+    """Return the process ID of the scheduler with this admin port."""
     for process in Path("/proc/self/task").glob("*/children"):
         for pid in process.read_text().split():
-            if f"-admin-port={admin}\0" in Path(f"/proc/{pid}/cmdline").read_text():
+            if f"-admin-port={admin_port}\0" in Path(f"/proc/{pid}/cmdline").read_text():
                 return int(pid)
     raise SystemExit("bench: the scheduler has exited")
 
 
-def executor_of(sandbox: str) -> int:
-    """The pid of the executor whose sandbox that is."""
+def executor_pid(sandbox: str) -> int:
+    """Return the process ID of the executor that runs in `sandbox`."""
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():
             continue
@@ -323,11 +334,13 @@ def executor_of(sandbox: str) -> int:
     raise SystemExit(f"bench: no executor in {sandbox}")
 
 
-def lose(members: Iterable[dict[str, Any]]) -> None:
-    """End the executors of `members`, as /stats shows those, with their data: otherwise they would
-    go on from it."""
+def kill_and_remove_data(members: Iterable[dict[str, Any]]) -> None:
+    """Kill the executors of `members`, which are entries of /stats.
+
+    Their data folders are first renamed to "lost", so that they cannot restart with their data.
+    """
     lost = [
-        (executor_of(member["sandbox"]), Path(member["sandbox"]) / "data") for member in members
+        (executor_pid(member["sandbox"]), Path(member["sandbox"]) / "data") for member in members
     ]
     for _, data in lost:
         data.rename(data.with_name("lost"))
@@ -335,21 +348,21 @@ def lose(members: Iterable[dict[str, Any]]) -> None:
         os.kill(executor, signal.SIGKILL)
 
 
-def healthy_members(admin: int) -> Any:
-    """The members, once the cluster is healthy."""
-    until(lambda: get(admin, "/stats").get("phase") == "healthy", "the scheduler")
-    return get(admin, "/stats")["members"]
+def healthy_members(admin_port: int) -> Any:
+    """Wait until the cluster is healthy, and return its members."""
+    until(lambda: get(admin_port, "/stats").get("phase") == "healthy", "the scheduler")
+    return get(admin_port, "/stats")["members"]
 
 
 def accepts_write(host: str, port: int) -> bool:
-    """Whether a write is acknowledged at once."""
-    coded = base64.b64encode(b"key").decode()
+    """Return whether the member acknowledges a write within a second."""
+    encoded = base64.b64encode(b"key").decode()
     connection = http.client.HTTPConnection(host, port, timeout=1)
     try:
-        body = json.dumps({"key": coded, "value": coded})
+        body = json.dumps({"key": encoded, "value": encoded})
         connection.request("POST", "/v3/kv/put", body)
-        answer = connection.getresponse()
-        return answer.status == 200 and "header" in json.load(answer)
+        response = connection.getresponse()
+        return response.status == 200 and "header" in json.load(response)
     except (OSError, http.client.HTTPException, ValueError):
         return False
     finally:
@@ -359,7 +372,7 @@ def accepts_write(host: str, port: int) -> bool:
 def until(
     condition: Callable[[], Any], what: str, pause: float = POLL, limit: float = LIMIT
 ) -> None:
-    """Wait for `condition`, asked every `pause` seconds."""
+    """Poll `condition` every `pause` seconds until it is true.  Exit after `limit` seconds."""
     deadline = time.monotonic() + limit
     while not condition():
         if time.monotonic() > deadline:
@@ -381,7 +394,7 @@ def until_accepted(change: Callable[[], object]) -> None:
 
 
 def get(port: int, path: str) -> Any:
-    """The JSON at that path of 127.0.0.1; an empty object while there is none."""
+    """Return the JSON at `path` of the server on 127.0.0.1, or {} if the request fails."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=1)
     try:
         connection.request("GET", path)
@@ -392,14 +405,16 @@ def get(port: int, path: str) -> Any:
         connection.close()
 
 
-def _events(answer: http.client.HTTPResponse) -> Iterator[dict[str, Any]]:
+def _read_events(response: http.client.HTTPResponse) -> Iterator[dict[str, Any]]:
     decoder = RecordIoDecoder()
-    while block := answer.read1(65536):
+    while block := response.read1(65536):
         for record in decoder.feed(block):
             yield json.loads(record)
 
 
-def _call(mesos: EmbeddedMesos | LocalMesos, headers: dict[str, str], body: dict[str, Any]) -> None:
+def _send_call(
+    mesos: EmbeddedMesos | LocalMesos, headers: dict[str, str], body: dict[str, Any]
+) -> None:
     host, port = mesos.master.split(":")
     connection = http.client.HTTPConnection(host, int(port), timeout=LIMIT)
     connection.request("POST", "/api/v1/scheduler", json.dumps(body), headers)
@@ -409,15 +424,16 @@ def _call(mesos: EmbeddedMesos | LocalMesos, headers: dict[str, str], body: dict
 
 @contextmanager
 def block_of_ports() -> Iterator[int]:
-    """The first of 1,000 ports, below those the kernel gives out, that are this run's alone.
+    """Reserve 1,000 ports below the kernel's ephemeral range, and yield the first.
 
-    Taken as the end-to-end tests take theirs, so both may run at once: by binding the first, on an
-    address that no agent has.  Agents offer its hundreds; the rest is said above.
+    A block is reserved by binding its first port on an address that no agent has.  The end-to-end
+    tests do the same, so both can run at once.  Each agent offers 100 of the ports below
+    `BARE_OFFSET`.
     """
     for first in random.sample(range(20000, 32000, 1000), 12):
-        with socket.socket() as taken:
+        with socket.socket() as reservation:
             try:
-                taken.bind(("127.0.0.10", first))
+                reservation.bind(("127.0.0.10", first))
             except OSError:
                 continue
             yield first

@@ -1,11 +1,11 @@
-"""Time from scheduler start to a healthy cluster, beside its floor measured in the same run.
+"""Measures the time from the scheduler's start until the cluster is healthy.
 
     python bench/start.py [-size 3] [-runs 5] ETCD [ETCD ...]
 
-The floor is the least that any framework needs: the same number of bare etcd processes, started by
-a script, each once the one before answers its peers, until every one of them serves; plus what the
-same Mesos takes to bring a trivial command task from its offer to TASK_RUNNING.  The three are
-measured in turn, run by run, on one machine.
+The baseline ("floor") is the least that any framework needs, and has two parts.  The first is the
+time until as many bare etcd processes serve, each started once the previous one answers its peers.
+The second is the time that the same Mesos takes to bring a trivial command task from its offer to
+TASK_RUNNING.  Each run measures both parts and the scheduler in turn, on one machine.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import stand
 
 
 def main() -> None:
-    """Measure and print a table; exit status 1 when a measurement does not come to its end."""
+    """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
     stand.measure(
         "time from scheduler start to healthy",
         lambda size: f"start of {size} members",
@@ -27,28 +27,29 @@ def main() -> None:
     )
 
 
-def _measure(etcd: Path, size: int, block: int) -> tuple[float, ...]:
-    """Seconds of (bare etcd, trivial task, scheduler to healthy, floor)."""
+def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
+    """Return the seconds to start bare etcd, a trivial task and a cluster, and the baseline."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
-        bare = _bare(etcd, size, folder, block)
-        with stand.mesos(folder, size, block) as mesos:
-            task = stand.trivial_task(mesos)
+        bare = _time_bare_start(etcd, size, folder, first_port)
+        with stand.mesos(folder, size, first_port) as mesos:
+            task = stand.time_trivial_task(mesos)
             began = time.monotonic()
-            with stand.scheduler(mesos, etcd, size, folder, block) as admin:
+            with stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port:
                 stand.until(
-                    lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler"
+                    lambda: stand.get(admin_port, "/stats").get("phase") == "healthy",
+                    "the scheduler",
                 )
                 return bare, task, time.monotonic() - began, bare + task
 
 
-def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
+def _time_bare_start(etcd: Path, size: int, folder: Path, first_port: int) -> float:
     began = time.monotonic()
-    members = stand.start_bare_cluster(etcd, size, folder, block)
-    taken = time.monotonic() - began
+    members = stand.start_bare_cluster(etcd, size, folder, first_port)
+    elapsed = time.monotonic() - began
     for member in members:
         member.kill()
-    return taken
+    return elapsed
 
 
 if __name__ == "__main__":

@@ -1,11 +1,11 @@
-"""What reading a large master's state costs, beside reading it at once by the json module.
+"""Measures the cost of reading a large Mesos master's state, compared with plain json.loads.
 
     python bench/state.py [-tasks 50000] [-runs 3]
 
-A server on this machine sends the state, made of tasks such as Mesos 1.12 lists them.  Ours is
-what schedulers do, and proxies where the master has nothing smaller; the floor is one GET and
-json.loads.  Each reading is a process of its own: CPU seconds of the reading, and the most memory
-that the process ever had.
+A local server sends a state with tasks in the format of Mesos 1.12.  "ours" is the parser that
+schedulers use, and proxies too if the master has no smaller endpoint.  The baseline ("floor") is
+one GET and json.loads.  Each read runs in its own process, which reports the CPU seconds of the
+read and its peak memory.
 """
 
 from __future__ import annotations
@@ -21,24 +21,23 @@ from pathlib import Path
 
 import stand
 
-READING = Path(__file__).with_name("state_reading.py")
-AT_ONCE = 100
-"""Tasks that the server sends at once."""
+READER_SCRIPT = Path(__file__).with_name("state_reading.py")
+TASKS_PER_BLOCK = 100
 FRAMEWORK = "etcd-bench"
 
 
 def main() -> None:
-    """Measure and print."""
+    """Serve a generated state, and print the CPU time and memory of both ways to read it."""
     parser = argparse.ArgumentParser(description="the cost of reading a large state")
     parser.add_argument("-tasks", type=int, default=50_000)
     parser.add_argument("-runs", type=int, default=3)
     options = parser.parse_args()
-    blocks = _blocks(options.tasks)
+    blocks = _state_blocks(options.tasks)
     size = sum(map(len, blocks)) / 1e6
     server = ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(_Handler, blocks))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     rows = [
-        (*_measured("ours", server.server_port), *_measured("floor", server.server_port))
+        (*_measure_read("ours", server.server_port), *_measure_read("floor", server.server_port))
         for _ in range(options.runs)
     ]
     server.shutdown()
@@ -47,11 +46,11 @@ def main() -> None:
     stand.print_table(f"{title}: memory", ("ours", "floor"), [(r[1], r[3]) for r in rows], "MB")
 
 
-def _measured(how: str, port: int) -> tuple[float, float]:
-    """CPU seconds and megabytes of a process that reads."""
-    command = [sys.executable, str(READING), how, str(port), FRAMEWORK]
-    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
-    return float(said[0]), float(said[1])
+def _measure_read(method: str, port: int) -> tuple[float, float]:
+    """Read the state in a new process, and return its CPU seconds and peak megabytes."""
+    command = [sys.executable, str(READER_SCRIPT), method, str(port), FRAMEWORK]
+    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+    return float(output[0]), float(output[1])
 
 
 def _task(number: int) -> dict[str, object]:
@@ -82,19 +81,19 @@ def _task(number: int) -> dict[str, object]:
     }
 
 
-def _blocks(tasks: int) -> list[bytes]:
-    """The body: one framework with all the tasks but one, and ours with that."""
+def _state_blocks(tasks: int) -> list[bytes]:
+    """Return the body of /state in blocks.  `FRAMEWORK` has one task, and "web" has the rest."""
     blocks = [b'{"slaves":[],"frameworks":[{"id":"F","name":"web","active":true,"tasks":[']
-    for first in range(0, tasks - 1, AT_ONCE):
-        numbers = range(first, min(first + AT_ONCE, tasks - 1))
+    for first in range(0, tasks - 1, TASKS_PER_BLOCK):
+        numbers = range(first, min(first + TASKS_PER_BLOCK, tasks - 1))
         comma = b"" if first == 0 else b","
         blocks.append(comma + b",".join(json.dumps(_task(n)).encode() for n in numbers))
-    ours = {"id": "G", "name": FRAMEWORK, "active": True, "tasks": [_task(tasks)]}
-    return [*blocks, b"]}," + json.dumps(ours).encode() + b"]}"]
+    own_framework = {"id": "G", "name": FRAMEWORK, "active": True, "tasks": [_task(tasks)]}
+    return [*blocks, b"]}," + json.dumps(own_framework).encode() + b"]}"]
 
 
 class _Handler(BaseHTTPRequestHandler):
-    """Sends the blocks, whatever it is asked."""
+    """Answers every GET with the state."""
 
     def __init__(self, blocks: list[bytes], *arguments: object) -> None:
         self._blocks = blocks
@@ -108,7 +107,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(block)
 
     def log_message(self, *_: object) -> None:
-        """Nothing."""
+        """Suppress the request log."""
 
 
 if __name__ == "__main__":

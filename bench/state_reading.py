@@ -1,8 +1,8 @@
-"""One reading of a master's state, in a process of its own: what `state.py` measures.
+"""Reads a master's state once.  `state.py` runs this in a new process for each measurement.
 
     python bench/state_reading.py ours|floor PORT FRAMEWORK
 
-Prints the CPU seconds of the reading and the most memory in MB that the process ever had.
+Prints the CPU seconds of the read, and the peak memory of the process in MB.
 """
 
 from __future__ import annotations
@@ -14,24 +14,25 @@ from pathlib import Path
 
 
 def main() -> None:
-    """Read, and print."""
-    how, port, framework = sys.argv[1], int(sys.argv[2]), sys.argv[3]
-    read = _ours() if how == "ours" else _floor()
+    """Read the state, and print the CPU seconds and the peak memory."""
+    method, port, framework = sys.argv[1], int(sys.argv[2]), sys.argv[3]
+    read = _streaming_reader() if method == "ours" else _plain_json_reader()
     began = time.process_time()
     count = read(port, framework)
-    taken = time.process_time() - began
+    cpu_seconds = time.process_time() - began
     assert count == 1
-    print(taken, _most_memory())
+    print(cpu_seconds, _peak_megabytes())
 
 
-def _most_memory() -> float:
-    # Not getrusage: its figure outlives exec, and is our parent's, which holds the whole state.
+def _peak_megabytes() -> float:
+    # getrusage's peak survives exec, so it would report the parent, which holds the whole state.
     status = Path("/proc/self/status").read_text()
     line = next(line for line in status.splitlines() if line.startswith("VmHWM:"))
     return int(line.split()[1]) / 1024
 
 
-def _ours() -> Callable[[int, str], int]:
+def _streaming_reader() -> Callable[[int, str], int]:
+    """Import the scheduler's parser, and return a function that counts a framework's tasks."""
     from etcdmesos.adapters.mesos.master_detection import FixedMaster
     from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader
     from etcdmesos.mesos.master_state import StateParser
@@ -44,7 +45,8 @@ def _ours() -> Callable[[int, str], int]:
     return read
 
 
-def _floor() -> Callable[[int, str], int]:
+def _plain_json_reader() -> Callable[[int, str], int]:
+    """Return a function that counts a framework's tasks with one GET and json.loads."""
     import http.client
     import json
 

@@ -1,9 +1,9 @@
-"""What TLS adds to the start of an executor: from its process to that of its etcd.
+"""Measures how much TLS adds to the time from an executor's start to the start of its etcd.
 
     python bench/tls.py [-size 3] [-runs 5] ETCD [ETCD ...]
 
-The floor is the same executor without TLS, in turn with the other.  "CPU" is what the executor has
-used by then, which a busy machine changes little; the other seconds hold what it waited for, too.
+Runs with and without TLS alternate.  "CPU" is the executor's CPU time until etcd starts, which
+changes little on a busy machine.  The other columns are wall-clock time.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ import stand
 from etcdmesos.adapters.certificates.authority import new_authority
 from etcdmesos.certificates.contents import DAY
 
-ETCD = """#!/bin/sh
+ETCD_WRAPPER = """#!/bin/sh
 case "$*" in
 *--initial-cluster=*) cat /proc/uptime /proc/$PPID/stat /proc/$PPID/task/*/schedstat >{seen}/$$ ;;
 esac
 exec {etcd} "$@"
 """
-"""An etcd that notes how far its executor is."""
+"""A script that saves the uptime and its executor's process statistics, and then runs etcd."""
 
 
 def main() -> None:
-    """Measure and print a table; exit status 1 when a measurement does not come to its end."""
+    """Measure and print a table.  The exit status is 1 if a measurement does not finish."""
     stand.measure(
         "time from the start of an executor to that of its etcd",
         lambda size: f"start of {size} executors, with TLS and without",
@@ -38,44 +38,52 @@ def main() -> None:
     )
 
 
-def _measure(etcd: Path, size: int, block: int) -> tuple[float, ...]:
-    """Seconds of each column."""
+def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
+    """Return the wall-clock seconds with and without TLS, and then the CPU seconds of both."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
         files = [folder / "ca.crt", folder / "ca.key"]
         now = time.clock_gettime(time.CLOCK_REALTIME)
-        made = new_authority(now - DAY, now + DAY)
-        for path, content in zip(files, (made.certificate, made.key), strict=True):
+        ca = new_authority(now - DAY, now + DAY)
+        for path, content in zip(files, (ca.certificate, ca.key), strict=True):
             path.write_bytes(content)
         flags = (f"-ca-cert-file={files[0]}", f"-ca-key-file={files[1]}")
         secure, plain = (
-            _start(etcd, size, folder / kind, block, *given)
-            for kind, given in (("tls", flags), ("plain", ()))
+            _time_executor_starts(etcd, size, folder / kind, first_port, *extra_flags)
+            for kind, extra_flags in (("tls", flags), ("plain", ()))
         )
         return secure[0], plain[0], secure[1], plain[1]
 
 
-def _start(etcd: Path, size: int, folder: Path, block: int, *flags: str) -> tuple[float, float]:
-    """Seconds until etcd started, and of CPU, of the executor in the middle."""
-    seen, noting = folder / "seen", folder / "etcd"
-    seen.mkdir(parents=True)
-    seen.chmod(0o777)
-    noting.write_text(ETCD.format(seen=seen, etcd=etcd))
-    noting.chmod(0o755)
+def _time_executor_starts(
+    etcd: Path, size: int, folder: Path, first_port: int, *flags: str
+) -> tuple[float, float]:
+    """Start a cluster, and return its executors' median seconds and CPU seconds until etcd ran."""
+    samples = folder / "seen"
+    wrapper = folder / "etcd"
+    samples.mkdir(parents=True)
+    samples.chmod(0o777)
+    wrapper.write_text(ETCD_WRAPPER.format(seen=samples, etcd=etcd))
+    wrapper.chmod(0o755)
     with (
-        stand.mesos(folder, size, block) as mesos,
-        stand.scheduler(mesos, noting, size, folder, block, *flags) as admin,
+        stand.mesos(folder, size, first_port) as mesos,
+        stand.scheduler(mesos, wrapper, size, folder, first_port, *flags) as admin_port,
     ):
-        stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler")
-    found = [_read(path.read_text()) for path in seen.iterdir()]
-    return statistics.median(wall for wall, _ in found), statistics.median(cpu for _, cpu in found)
+        stand.until(
+            lambda: stand.get(admin_port, "/stats").get("phase") == "healthy", "the scheduler"
+        )
+    timings = [_parse_sample(path.read_text()) for path in samples.iterdir()]
+    return statistics.median(wall for wall, _ in timings), statistics.median(
+        cpu for _, cpu in timings
+    )
 
 
-def _read(noted: str) -> tuple[float, float]:
-    uptime, process, *threads = noted.splitlines()
+def _parse_sample(sample: str) -> tuple[float, float]:
+    """Return the executor's age and CPU time, in seconds, from a file that `ETCD_WRAPPER` wrote."""
+    uptime, process, *threads = sample.splitlines()
     began = int(process.rpartition(")")[2].split()[19]) / os.sysconf("SC_CLK_TCK")
-    used = sum(int(thread.split()[0]) for thread in threads) / 1e9
-    return float(uptime.split()[0]) - began, used
+    cpu_seconds = sum(int(thread.split()[0]) for thread in threads) / 1e9
+    return float(uptime.split()[0]) - began, cpu_seconds
 
 
 if __name__ == "__main__":
