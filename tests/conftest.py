@@ -1,10 +1,9 @@
-"""What every test shares: hypothesis' profiles and the `--rewrite` option.
+"""Configures all tests: hypothesis profiles, command-line options, and a check for leaked threads.
 
-`dev` is the default and quick, `ci` looks a little longer; both are the same on every run, so that
-what fails is the doing of the change at hand.  `explore` draws others each time and is for a
-night, such as `HYPOTHESIS_PROFILE=explore pytest tests/simulation/test_machine.py`.  `mutants` only
-wants to know whether a planted bug is found, and shrinks nothing.  No module may leave a thread
-behind.
+The profile `dev` is the quick default, and `ci` tries more examples.  Both are deterministic, so a
+new failure comes from the change under test.  `explore` draws new examples each time, for overnight
+runs such as `HYPOTHESIS_PROFILE=explore pytest tests/simulation/test_machine.py`.  `mutants` only
+checks whether a planted bug is found, so it does not shrink examples.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ collect_ignore = ["apps"]
 # As in the scheduler.  gRPC would restart its threads in a forked child, which can abort it.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 
-# A slow or shared machine is no finding: no deadline per example, and none for drawing them.
+# A slow or shared machine must not fail a test, so running and drawing examples have no deadline.
 settings.register_profile(
     "dev",
     max_examples=60,
@@ -80,7 +79,10 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """What is collected stays: to look for garbage in it takes a third of the time."""
+    """Turn off garbage collection while pytest collects tests.
+
+    It would take a third of the time, and the collected objects stay alive anyway.
+    """
     gc.disable()
     try:
         return (yield)
@@ -104,17 +106,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-_ENDS_WITHIN = 60.0
+_THREAD_EXIT_SECONDS = 60.0
 
 
 @pytest.fixture(scope="module", autouse=True)
 def no_thread_is_left() -> Iterator[None]:
-    """A thread left by one module disturbs the others: kazoo's draw from `random` while hypothesis
-    watches it, and a probe's may still be asking when its port belongs to another server."""
+    """Fail if a test module leaves a thread running, which would disturb later modules.
+
+    kazoo's threads draw from `random` while hypothesis watches it.  A probe's thread may keep
+    sending requests to a port that now belongs to another server.
+    """
     before = set(threading.enumerate())
     yield
-    deadline = time.monotonic() + _ENDS_WITHIN
-    begun = [thread for thread in threading.enumerate() if thread not in before]
-    for thread in begun:
+    deadline = time.monotonic() + _THREAD_EXIT_SECONDS
+    new_threads = [thread for thread in threading.enumerate() if thread not in before]
+    for thread in new_threads:
         thread.join(max(0.0, deadline - time.monotonic()))
-    assert [thread.name for thread in begun if thread.is_alive()] == []
+    assert [thread.name for thread in new_threads if thread.is_alive()] == []

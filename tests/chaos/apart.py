@@ -1,7 +1,7 @@
-"""A run apart from the machine: processes, networks and mounts in namespaces of its own.
+"""Isolates a run from the machine, in its own process, network and mount namespaces.
 
-All of them end with the run, however that ends: the kernel kills what is left in there once its
-first process is gone, and then removes networks and mounts, as nobody uses them any more.
+Nothing outlives the run, however it ends.  When its first process exits, the kernel kills the
+remaining processes, and then removes the unused networks and mounts.
 """
 
 from __future__ import annotations
@@ -15,34 +15,34 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-_NEW = ("unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
-_TRIAL = "ip link add trial type bridge && mount -t tmpfs trial /run && nft list ruleset"
+_UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
+_PROBE_SCRIPT = "ip link add trial type bridge && mount -t tmpfs trial /run && nft list ruleset"
 
 
 def unshare() -> tuple[str, ...]:
     """Return the prefix that runs a command in new namespaces, where any user becomes root."""
-    return _NEW if os.geteuid() == 0 else (*_NEW, "--map-root-user")
+    return _UNSHARE if os.geteuid() == 0 else (*_UNSHARE, "--map-root-user")
 
 
 def why_not() -> str:
-    """What is missing for it; "" if nothing is."""
+    """Return why this machine cannot provide the namespaces, or "" if it can."""
     for program in ("unshare", "ip", "nft"):
         if shutil.which(program) is None:
             return f"there is no {program}"
-    tried = subprocess.run(
-        [*unshare(), "sh", "-c", _TRIAL], capture_output=True, text=True, check=False
+    probe = subprocess.run(
+        [*unshare(), "sh", "-c", _PROBE_SCRIPT], capture_output=True, text=True, check=False
     )
-    return (tried.stderr.strip().splitlines() or ["no namespaces"])[-1] if tried.returncode else ""
+    return (probe.stderr.strip().splitlines() or ["no namespaces"])[-1] if probe.returncode else ""
 
 
 def become(*command: str) -> None:
-    """This process goes on as `command` in there; does not return."""
+    """Replace this process with `command`, which runs in new namespaces."""
     sys.stdout.flush()
-    os.execvp("unshare", [*unshare(), *command])  # noqa: S606 - ours
+    os.execvp("unshare", [*unshare(), *command])  # noqa: S606 - a trusted command
 
 
 def run(work: Callable[[], None]) -> None:
-    """As the first process in there: `work` in another one, and take care of orphans."""
+    """Act as the namespace's init: run `work` in a child, reap orphans, and exit with the child."""
     if (child := os.fork()) == 0:
         work()
         sys.exit()
@@ -56,7 +56,7 @@ def run(work: Callable[[], None]) -> None:
 
 @contextmanager
 def disk(folder: str | Path, size: str = "50%") -> Iterator[None]:
-    """One of its own in memory, which no other run slows down."""
+    """Mount a tmpfs on `folder`, so that the disk load of other runs has no effect there."""
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "disk", folder], check=True)
     try:
         yield

@@ -1,7 +1,7 @@
-"""Did etcd keep its promises, by what its clients were told?
+"""Checks the responses that clients received against etcd's consistency guarantees.
 
-etcd gives every answer the revision at which it was true, so nothing has to be searched for: each
-answer is held against the log of all changes, in which every value is written once.
+Every response names the revision at which it was true, so no search for a linearization is needed.
+Each response is compared with the log of all changes, in which every value is written once.
 
 A reseed or a restore makes another cluster, with its own id and its own history.  That history must
 begin with a prefix of the previous one.  The checker finds where the prefix ends by comparing the
@@ -21,7 +21,7 @@ from attrs import frozen
 from tests.chaos.losses import Succession, Truth
 
 LEASED = "leased-"
-"""How keys begin that end with a lease."""
+"""The prefix of the keys that are attached to a lease."""
 
 
 @frozen
@@ -31,59 +31,59 @@ class Change:
     revision: int
     key: str
     value: str
-    """ "" when the key was deleted."""
+    """The new value, which is empty if the key was deleted."""
 
 
 @frozen
 class Answer:
-    """What a client was told, and when, by its own clock."""
+    """A client's request and etcd's response, with times from the client's clock."""
 
     write: bool
     key: str
     value: str
-    """Written or read; "" for a key that was not there."""
+    """The value that was written or read.  It is empty if the key did not exist."""
     begun: float
     ended: float = 0.0
     cluster: int = 0
     revision: int = 0
-    """0 when there was no answer: a write may have happened or not."""
+    """The response's revision.  0 means no response, so a write may or may not have happened."""
 
 
 @frozen
 class Lease:
-    """A key that was to stay until `kept + ttl`, and not for ever."""
+    """A leased key, which must exist until `kept + ttl` and must expire eventually."""
 
     cluster: int
     key: str
     ttl: float
     kept: float
-    """When the last request began that kept it alive."""
+    """The start time of the last request that granted or renewed the lease."""
 
 
 @frozen
 class Excerpt:
-    """All that one member had, up to revision `last`."""
+    """The changes that one member held, up to revision `last`."""
 
     member: str
     compacted: int
-    """Up to this revision it had only the keys that existed then."""
+    """The compacted revision.  Of the changes up to it, only the live keys' latest remain."""
     last: int
     changes: Sequence[Change]
 
 
 @frozen
 class History:
-    """All that happened in one cluster."""
+    """All changes in one cluster."""
 
     cluster: int
     logs: Mapping[str, Sequence[Change]]
-    """By who told it.  Of a cluster that is gone: as far as it was followed."""
+    """The log according to each source.  A past cluster's log ends where its watches did."""
     compacted: int = 0
     """Up to this revision the log has only the last change of each key."""
     raised: bool = False
     """Whether its own revisions must be above those of all earlier clusters."""
     excerpts: Sequence[Excerpt] = ()
-    """Read before each compaction by a client, and at the end."""
+    """The members' data, as read before each compaction by a client, and at the end."""
 
     @property
     def log(self) -> Sequence[Change]:
@@ -96,112 +96,134 @@ def violations(
     watches: Sequence[tuple[int, Sequence[Change]]],
     truth: Truth,
 ) -> Iterator[str]:
-    """Each in a line.  The last history is that of the present cluster, whose members tell their
-    logs up to the same revision.  `watches` are each of one cluster."""
-    known = _known(histories, answers)
-    for history, log in zip(histories, known, strict=True):
-        there = [one for one in answers if one.revision and one.cluster == history.cluster]
-        yield from _logs(history)
-        yield from _excerpts(history)
-        yield from _reads(history.log, there, present=history is histories[-1])
+    """Yield one line for each violated guarantee.
+
+    The last history is that of the present cluster, and its members' logs end at the same revision.
+    Each of `watches` is a cluster ID and the changes that a watch saw there.
+    """
+    logs = _completed_logs(histories, answers)
+    for history, log in zip(histories, logs, strict=True):
+        cluster_answers = [
+            answer for answer in answers if answer.revision and answer.cluster == history.cluster
+        ]
+        yield from _check_logs_agree(history)
+        yield from _check_excerpts(history)
+        yield from _check_reads(history.log, cluster_answers, present=history is histories[-1])
         for cluster, watch in watches:
             if cluster == history.cluster:
-                yield from _watch(history.log, watch)
-        yield from _writes(log, there)
+                yield from _check_watch(history.log, watch)
+        yield from _check_writes(log, cluster_answers)
     for old, succession in enumerate(successions(histories, answers)):
-        yield from _goes_on(histories[old].log, known[old], known[old + 1], succession.fork)
+        yield from _check_prefix_kept(histories[old].log, logs[old], logs[old + 1], succession.fork)
         yield from truth.violations(succession)
-    yield from _order(histories, answers)
-    yield from _ended(known[-1])
+    yield from _check_real_time_order(histories, answers)
+    yield from _check_leases_expired(logs[-1])
 
 
 def successions(histories: Sequence[History], answers: Sequence[Answer]) -> Iterator[Succession]:
-    """What each cluster kept of the previous one."""
+    """Yield, for each cluster but the first, which of its predecessor's writes it kept and lost."""
     past: set[Change] = set()
     kept: list[Answer] = []
-    logs = _known(histories, answers)
+    logs = _completed_logs(histories, answers)
     for (old, new), (before, after) in zip(pairwise(histories), pairwise(logs), strict=True):
         past |= set(before)
-        writes = [one for one in answers if one.write and one.cluster == old.cluster]
+        writes = [answer for answer in answers if answer.write and answer.cluster == old.cluster]
         kept += writes
         # Two clusters can delete a key at the same revision, but never write the same value.
         inherited = [
-            one for one in after if one.revision <= new.compacted or (one.value and one in past)
+            change
+            for change in after
+            if change.revision <= new.compacted or (change.value and change in past)
         ]
         fork = max(map(_revision, inherited), default=0)
         # Compaction leaves no trace of a key whose lease has ended.
         traceable = [
-            one for one in kept if one.revision > new.compacted or not one.key.startswith(LEASED)
+            answer
+            for answer in kept
+            if answer.revision > new.compacted or not answer.key.startswith(LEASED)
         ]
-        old_since, new_since = (first_answer(one.cluster, answers) for one in (old, new))
+        old_since, new_since = (first_answer(history.cluster, answers) for history in (old, new))
         yield Succession(
             cluster=new.cluster,
             old_since=old_since,
-            last_write=max((one.begun for one in writes), default=old_since),
+            last_write=max((answer.begun for answer in writes), default=old_since),
             new_since=new_since,
-            revisions={one.value: one.revision for one in (*before, *kept)},
+            revisions={write.value: write.revision for write in (*before, *kept)},
             fork=fork,
-            missing=[one.revision for one in traceable if one.revision > fork],
+            missing=[answer.revision for answer in traceable if answer.revision > fork],
         )
-        kept = [one for one in kept if one.revision <= fork]
+        kept = [answer for answer in kept if answer.revision <= fork]
 
 
 def first_answer(cluster: int, answers: Iterable[Answer]) -> float:
-    """When a client first had an answer from this cluster."""
-    return min((one.ended for one in answers if one.cluster == cluster), default=inf)
+    """Return when a client first got a response from this cluster, or infinity."""
+    return min((answer.ended for answer in answers if answer.cluster == cluster), default=inf)
 
 
 def early_ends(
     histories: Sequence[History], answers: Sequence[Answer], leases: Sequence[Lease]
 ) -> Iterator[str]:
-    """Nobody is told of a revision from after the end of a lease while that is to last."""
+    """Yield a violation for each lease whose expiry a client saw before its TTL had passed."""
     for history in histories:
-        ended = {one.key: one.revision for one in history.log if not one.value}
-        there = (one for one in answers if one.revision and one.cluster == history.cluster)
-        told = sorted((-one.revision, one.ended) for one in there)
-        newer = [revision for revision, _ in told]
-        earliest = list(accumulate((at for _, at in told), min, initial=inf))
-        for one in leases:
-            if one.cluster == history.cluster and one.key in ended:
-                known = earliest[bisect_right(newer, -ended[one.key])]
-                if known < one.kept + one.ttl:
-                    yield f"a lease ended {one.kept + one.ttl - known:.1f} s early: {one}"
+        deletions = {change.key: change.revision for change in history.log if not change.value}
+        cluster_answers = (
+            answer for answer in answers if answer.revision and answer.cluster == history.cluster
+        )
+        newest_first = sorted((-answer.revision, answer.ended) for answer in cluster_answers)
+        negated_revisions = [revision for revision, _ in newest_first]
+        # earliest[n] is the time of the first of the n responses with the highest revisions.
+        earliest = list(accumulate((at for _, at in newest_first), min, initial=inf))
+        for lease in leases:
+            if lease.cluster == history.cluster and lease.key in deletions:
+                seen_at = earliest[bisect_right(negated_revisions, -deletions[lease.key])]
+                if seen_at < lease.kept + lease.ttl:
+                    yield f"a lease ended {lease.kept + lease.ttl - seen_at:.1f} s early: {lease}"
 
 
 def _revision(change: Change) -> int:
     return change.revision
 
 
-def _known(histories: Sequence[History], answers: Sequence[Answer]) -> list[list[Change]]:
-    """Each log.  A past one also gets the writes that were acknowledged after its last watch."""
+def _completed_logs(histories: Sequence[History], answers: Sequence[Answer]) -> list[list[Change]]:
+    """Return each cluster's log.  A past log also gets the writes acknowledged after its end."""
     logs = [list(history.log) for history in histories]
     for history, log in zip(histories[:-1], logs[:-1], strict=True):
         end = log[-1].revision if log else 0
-        writes = (one for one in answers if one.write and one.cluster == history.cluster)
-        late = {Change(one.revision, one.key, one.value) for one in writes if one.revision > end}
+        writes = (
+            answer for answer in answers if answer.write and answer.cluster == history.cluster
+        )
+        late = {
+            Change(answer.revision, answer.key, answer.value)
+            for answer in writes
+            if answer.revision > end
+        }
         log += sorted(late, key=_revision)
     return logs
 
 
-def _logs(history: History) -> Iterator[str]:
+def _check_logs_agree(history: History) -> Iterator[str]:
     [(first, log), *others] = history.logs.items()
     for name, other in others:
         if list(other) != list(log):
             yield f"the logs of {first} and {name} differ: {_difference(log, other)}"
 
 
-def _excerpts(history: History) -> Iterator[str]:
-    """A compaction removes only what was overwritten or deleted."""
+def _check_excerpts(history: History) -> Iterator[str]:
+    """Yield a violation if a member's changes differ from the log, allowing for compaction."""
     for excerpt in history.excerpts:
-        alive = (one for one in _state(history.log, excerpt.compacted).values() if one.value)
-        later = (one for one in history.log if excerpt.compacted < one.revision <= excerpt.last)
+        alive = (
+            change for change in _state_at(history.log, excerpt.compacted).values() if change.value
+        )
+        later = (
+            change for change in history.log if excerpt.compacted < change.revision <= excerpt.last
+        )
         expected = [*sorted(alive, key=_revision), *later]
         if list(excerpt.changes) != expected:
             yield f"{excerpt.member} had other changes: {_difference(excerpt.changes, expected)}"
 
 
 def joined(excerpts: Iterable[Excerpt]) -> list[Change]:
-    """The log that consecutive excerpts make up."""
+    """Combine consecutive, possibly overlapping excerpts into one log."""
     log: list[Change] = []
     last = 0
     for excerpt in excerpts:
@@ -210,38 +232,42 @@ def joined(excerpts: Iterable[Excerpt]) -> list[Change]:
     return log
 
 
-def _difference(one: Sequence[Change], other: Sequence[Change]) -> str:
-    return str(sorted(set(one) ^ set(other), key=_revision)[:2])
+def _difference(log: Sequence[Change], other: Sequence[Change]) -> str:
+    """Describe the first two changes that only one of the logs has."""
+    return str(sorted(set(log) ^ set(other), key=_revision)[:2])
 
 
-def _writes(log: Sequence[Change], answers: Iterable[Answer]) -> Iterator[str]:
-    """What was acknowledged is there, and nothing is there twice."""
-    there = {(change.revision, change.key): change.value for change in log}
+def _check_writes(log: Sequence[Change], answers: Iterable[Answer]) -> Iterator[str]:
+    """Yield a violation for each value written twice, and each acknowledged write that is lost."""
+    values = {(change.revision, change.key): change.value for change in log}
     for value, times in Counter(change.value for change in log if change.value).items():
         if times > 1:
             yield f"{value} was written {times} times"
-    for one in answers:
-        if one.write and there.get((one.revision, one.key)) != one.value:
-            yield f"an acknowledged write is lost: {one}"
+    for answer in answers:
+        if answer.write and values.get((answer.revision, answer.key)) != answer.value:
+            yield f"an acknowledged write is lost: {answer}"
 
 
-def _reads(log: Sequence[Change], answers: Iterable[Answer], present: bool) -> Iterator[str]:
-    """A read gives what its key had at the revision that it names."""
+def _check_reads(log: Sequence[Change], answers: Iterable[Answer], present: bool) -> Iterator[str]:
+    """Yield a violation for each read that differs from its key's value at that revision.
+
+    Reads beyond the end of the log are checked only in the `present` cluster.
+    """
     revisions: dict[str, list[int]] = {}
     values: dict[str, list[str]] = {}
     for change in log:
         revisions.setdefault(change.key, []).append(change.revision)
         values.setdefault(change.key, [""]).append(change.value)
     end = log[-1].revision if log else 0
-    for one in answers:
-        if not one.write and (present or one.revision <= end):
-            at = bisect_right(revisions.get(one.key, []), one.revision)
-            if one.value != values.get(one.key, [""])[at]:
-                yield f"a read was wrong: {one}"
+    for answer in answers:
+        if not answer.write and (present or answer.revision <= end):
+            index = bisect_right(revisions.get(answer.key, []), answer.revision)
+            if answer.value != values.get(answer.key, [""])[index]:
+                yield f"a read was wrong: {answer}"
 
 
-def _watch(log: Sequence[Change], watch: Sequence[Change]) -> Iterator[str]:
-    """Every change between the first and the last, once and in order."""
+def _check_watch(log: Sequence[Change], watch: Sequence[Change]) -> Iterator[str]:
+    """Yield a violation unless the watch saw every change in its range, once and in order."""
     if not watch:
         return
     first, last = watch[0].revision, watch[-1].revision
@@ -250,45 +276,56 @@ def _watch(log: Sequence[Change], watch: Sequence[Change]) -> Iterator[str]:
         yield f"a watch missed, repeated or made up changes: {_difference(watch, expected)}"
 
 
-def _ended(log: Sequence[Change]) -> Iterator[str]:
-    """No lease is left, once nobody keeps any alive."""
-    for key, change in _state(log, log[-1].revision if log else 0).items():
+def _check_leases_expired(log: Sequence[Change]) -> Iterator[str]:
+    """Yield a violation for each leased key that still exists at the end of the log."""
+    for key, change in _state_at(log, log[-1].revision if log else 0).items():
         if key.startswith(LEASED) and change.value:
             yield f"a lease never ended: {change}"
 
 
-def _state(log: Iterable[Change], revision: int) -> dict[str, Change]:
-    """The last change of each key up to there."""
+def _state_at(log: Iterable[Change], revision: int) -> dict[str, Change]:
+    """Return the last change of each key, up to `revision`."""
     return {change.key: change for change in log if change.revision <= revision}
 
 
-def _goes_on(
-    followed: Sequence[Change], before: Sequence[Change], after: Sequence[Change], fork: int
+def _check_prefix_kept(
+    watched: Sequence[Change], before: Sequence[Change], after: Sequence[Change], fork: int
 ) -> Iterator[str]:
-    """The next history has all that the previous one had at `fork`, their last common revision."""
-    had, has = _state(before, fork), _state(after, fork)
-    end = followed[-1].revision if followed else 0
-    for key, change in had.items():
-        found = has.get(key)
-        gone = found is None and (not change.value or key.startswith(LEASED))
-        # What nobody saw may have followed, if nobody followed it to the end.
-        newer = found is not None and found.revision > max(end, change.revision)
-        if found != change and not gone and not newer:
-            yield f"revision {fork} was kept, but an older change is lost: {change}, not {found}"
+    """Yield a violation for each key whose state at `fork` the new cluster did not keep.
+
+    `fork` is the last common revision of the old log `before` and the new log `after`.  `watched`
+    is the part of `before` that a watch saw.
+    """
+    old_state, new_state = _state_at(before, fork), _state_at(after, fork)
+    end = watched[-1].revision if watched else 0
+    for key, change in old_state.items():
+        kept = new_state.get(key)
+        gone = kept is None and (not change.value or key.startswith(LEASED))
+        # An unacknowledged write may have changed the key after the watch ended.
+        newer = kept is not None and kept.revision > max(end, change.revision)
+        if kept != change and not gone and not newer:
+            yield f"revision {fork} was kept, but an older change is lost: {change}, not {kept}"
 
 
-def _order(histories: Sequence[History], answers: Iterable[Answer]) -> Iterator[str]:
-    """Whoever asks after an answer is told nothing older, and a write comes after it."""
-    place = {history.cluster: number for number, history in enumerate(histories)}
-    told = [one for one in answers if one.revision]
-    ended = sorted(told, key=lambda one: one.ended)
-    newest, at = (0, 0), 0
+def _check_real_time_order(
+    histories: Sequence[History], answers: Iterable[Answer]
+) -> Iterator[str]:
+    """Yield a violation for each response that is older than one received before its request.
+
+    A write must be strictly newer.
+    """
+    position = {history.cluster: number for number, history in enumerate(histories)}
+    answered = [answer for answer in answers if answer.revision]
+    by_end = sorted(answered, key=lambda answer: answer.ended)
+    newest = (0, 0)  # the cluster's position, and the revision
+    index = 0
     highest = 0
-    for one in sorted(told, key=lambda one: one.begun):
-        while ended[at].ended < one.begun:
-            newest = max(newest, (place[ended[at].cluster], ended[at].revision))
-            highest, at = max(highest, ended[at].revision), at + 1
-        if (place[one.cluster], one.revision - one.write) < newest:
-            yield f"an answer is older than one before it, of revision {newest[1]}: {one}"
-        elif histories[place[one.cluster]].raised and one.revision < highest:
-            yield f"revision {highest} was told before, and is not reached yet: {one}"
+    for answer in sorted(answered, key=lambda answer: answer.begun):
+        while by_end[index].ended < answer.begun:
+            newest = max(newest, (position[by_end[index].cluster], by_end[index].revision))
+            highest = max(highest, by_end[index].revision)
+            index += 1
+        if (position[answer.cluster], answer.revision - answer.write) < newest:
+            yield f"an answer is older than one before it, of revision {newest[1]}: {answer}"
+        elif histories[position[answer.cluster]].raised and answer.revision < highest:
+            yield f"revision {highest} was told before, and is not reached yet: {answer}"

@@ -1,4 +1,4 @@
-"""Clients of etcd that remember what they were told."""
+"""etcd clients that record every response for the checker."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ from tests.chaos.corruption import FLIPPED
 
 rpc = etcd3.etcdrpc
 KEYS = 10
-PATIENCE = 5.0
-WATCH = 12.0
-"""Seconds after which a watch is begun anew, wherever it had come to."""
+TIMEOUT_SECONDS = 5.0
+WATCH_SECONDS = 12.0
+"""The duration of one watch.  The next watch resumes after its last revision."""
 TTL = 5
 COMPACT_EVERY = 3.0
-ALL = {"key": b"\0", "range_end": b"\0"}
+ALL_KEYS = {"key": b"\0", "range_end": b"\0"}
 
 
 @frozen
 class Access:
-    """Where etcd is, and who is let in."""
+    """The endpoints and credentials with which clients connect to etcd."""
 
     urls: Callable[[], list[str]]
-    """Of the members now, or of a proxy."""
+    """A function that returns the current client URLs of the members, or a proxy's URL."""
     tls_identity: IdentityProvider | None = None
     user: tuple[str, str] = ("", "")
 
     def at(self, url: str) -> Any:
-        """An Etcd3Client for one member.  Raises grpc.RpcError."""
-        return cluster_client([url], PATIENCE, *self.user, tls_identity=self.tls_identity)
+        """Return an Etcd3Client that connects only to `url`.  Raises grpc.RpcError."""
+        return cluster_client([url], TIMEOUT_SECONDS, *self.user, tls_identity=self.tls_identity)
 
 
 class KeptLogin(LoginInterceptor):
@@ -54,7 +54,7 @@ class Client(threading.Thread):
     """Runs `use` through one member at a time, and takes its token along to the next member."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
-        """`pause`: seconds from an answer to the next request."""
+        """Start the client, which waits `pause` seconds after each response."""
         super().__init__(name=name, daemon=True)
         self._pause = pause
         self._access = access
@@ -68,7 +68,7 @@ class Client(threading.Thread):
         self.start()
 
     def stop(self) -> None:
-        """Returns once the last request is over."""
+        """Stop the client, and wait until its last request has finished."""
         self._stopped.set()
         self.join()
 
@@ -94,15 +94,15 @@ class Client(threading.Thread):
     def _authenticate(self) -> str:
         name, password = self._access.user
         request = rpc.AuthenticateRequest(name=name, password=password)
-        return str(self._auth_stub.Authenticate(request, timeout=PATIENCE).token)
+        return str(self._auth_stub.Authenticate(request, timeout=TIMEOUT_SECONDS).token)
 
     def use(self, etcd: Any) -> None:
-        """Raises grpc.RpcError where there is no answer."""
+        """Send this client's requests over one connection.  Raises grpc.RpcError if one fails."""
         raise NotImplementedError
 
 
 class Asking(Client):
-    """Writes and reads."""
+    """Writes and reads random keys."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
         self.answers: list[Answer] = []
@@ -113,87 +113,90 @@ class Asking(Client):
             key = f"k{self._random.randrange(KEYS)}"
             if self._random.random() < 0.5:
                 value = copies.value(self.name, len(self.answers))
-                self._ask(etcd.kvstub.Put, Answer(True, key, value, time.monotonic()))
+                self._send_and_record(etcd.kvstub.Put, Answer(True, key, value, time.monotonic()))
             else:
-                self._ask(etcd.kvstub.Range, Answer(False, key, "", time.monotonic()))
+                self._send_and_record(etcd.kvstub.Range, Answer(False, key, "", time.monotonic()))
 
-    def _ask(self, ask: Callable[..., Any], asked: Answer, **more: Any) -> None:
-        self.answers.append(asked)
-        if asked.write:
-            more["value"] = asked.value.encode()
-        request = (rpc.PutRequest if asked.write else rpc.RangeRequest)(
-            key=asked.key.encode(), **more
+    def _send_and_record(self, call: Callable[..., Any], pending: Answer, **fields: Any) -> None:
+        """Record a request as unanswered, send it, and complete the entry from the response."""
+        self.answers.append(pending)
+        if pending.write:
+            fields["value"] = pending.value.encode()
+        request = (rpc.PutRequest if pending.write else rpc.RangeRequest)(
+            key=pending.key.encode(), **fields
         )
-        said = ask(request, timeout=PATIENCE)
+        response = call(request, timeout=TIMEOUT_SECONDS)
         self.served_at = time.monotonic()
-        value = asked.value
-        if not asked.write and said.kvs:
-            value = said.kvs[0].value.decode()
+        value = pending.value
+        if not pending.write and response.kvs:
+            value = response.kvs[0].value.decode()
         self.answers[-1] = evolve(
-            asked,
+            pending,
             value=value,
             ended=time.monotonic(),
-            cluster=said.header.cluster_id,
-            revision=said.header.revision,
+            cluster=response.header.cluster_id,
+            revision=response.header.revision,
         )
 
 
 class Leasing(Asking):
-    """Writes keys that are to end some time after it has lost interest in them."""
+    """Writes leased keys, renews each lease for a random time, and then lets it expire."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
         self.leases: dict[tuple[int, str], Lease] = {}
-        """By cluster and key, as each was kept last."""
+        """The latest grant or renewal of each lease, by cluster ID and key."""
         super().__init__(name, access, seed, pause)
 
     def use(self, etcd: Any) -> None:
         while not self._stopped.wait(self._pause):
             begun = time.monotonic()
-            granted = etcd.leasestub.LeaseGrant(rpc.LeaseGrantRequest(TTL=TTL), timeout=PATIENCE)
+            granted = etcd.leasestub.LeaseGrant(
+                rpc.LeaseGrantRequest(TTL=TTL), timeout=TIMEOUT_SECONDS
+            )
             key = f"{LEASED}{self.name}-{len(self.answers)}"
             write = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
-            self._ask(etcd.kvstub.Put, write, lease=granted.ID)
-            self._keep(granted, key, begun)
-            over = begun + self._random.uniform(0.0, 4.0 * TTL)
-            while time.monotonic() < over and not self._stopped.wait(TTL / 4):
+            self._send_and_record(etcd.kvstub.Put, write, lease=granted.ID)
+            self._record_lease(granted, key, begun)
+            renew_until = begun + self._random.uniform(0.0, 4.0 * TTL)
+            while time.monotonic() < renew_until and not self._stopped.wait(TTL / 4):
                 begun = time.monotonic()
-                kept = self._renewed(etcd, granted.ID)
-                if kept.TTL <= 0:
+                renewal = self._renew(etcd, granted.ID)
+                if renewal.TTL <= 0:
                     break
-                self._keep(kept, key, begun)
+                self._record_lease(renewal, key, begun)
 
-    def _keep(self, said: Any, key: str, begun: float) -> None:
-        cluster = said.header.cluster_id
+    def _record_lease(self, response: Any, key: str, begun: float) -> None:
+        cluster = response.header.cluster_id
         self.served_at = time.monotonic()
-        self.leases[cluster, key] = Lease(cluster, key, said.TTL, begun)
+        self.leases[cluster, key] = Lease(cluster, key, response.TTL, begun)
 
-    def _renewed(self, etcd: Any, lease: int) -> Any:
-        asked = iter([rpc.LeaseKeepAliveRequest(ID=lease)])
-        return next(iter(etcd.leasestub.LeaseKeepAlive(asked, timeout=PATIENCE)))
+    def _renew(self, etcd: Any, lease: int) -> Any:
+        request = iter([rpc.LeaseKeepAliveRequest(ID=lease)])
+        return next(iter(etcd.leasestub.LeaseKeepAlive(request, timeout=TIMEOUT_SECONDS)))
 
 
 class Watching(Client):
-    """Follows all changes, and goes on where it was when a member fails it."""
+    """Watches all keys, and resumes after its last revision when a member fails."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
         self.histories: dict[int, list[Change]] = {}
-        """By cluster."""
+        """The changes seen, by cluster ID."""
         self.compacted: dict[int, int] = {}
         """The revision up to which each cluster is compacted."""
         self._cluster = 0
         self.seen: dict[int, int] = {}
-        """Up to which revision, by cluster."""
+        """The last revision seen, by cluster ID."""
         super().__init__(name, access, seed, pause)
 
     def stop(self) -> None:
-        """Returns at once; its last watch goes on for a while."""
+        """Stop the client without waiting for its current watch to end."""
         self._stopped.set()
 
     def use(self, etcd: Any) -> None:
         begin = self.seen.get(self._cluster, 0) + 1
         for batch in follow(etcd, begin):
             if batch.cluster != self._cluster:
-                # Another history, which is to be seen from its beginning.
+                # A new cluster has its own history, so watch it from the beginning.
                 self._cluster = batch.cluster
                 return
             if batch.compacted:
@@ -205,12 +208,15 @@ class Watching(Client):
 
 
 class Compacting(Client):
-    """Compacts what every watch has seen, after reading it from each member that answers.  So the
-    checker still has the whole history, and a watch has no excuse for a gap."""
+    """Compacts the revisions that every watch has seen.
+
+    It first reads them from each member that answers.  So the checker still has the whole history,
+    and a gap in a watch is always a violation.
+    """
 
     def __init__(self, access: Access, seed: str, watching: list[Watching]) -> None:
         self.excerpts: dict[int, list[Excerpt]] = {}
-        """By cluster."""
+        """The members' data before each compaction, by cluster ID."""
         self.compactions = 0
         self._watching = watching
         super().__init__("compactor", access, seed, COMPACT_EVERY)
@@ -220,15 +226,15 @@ class Compacting(Client):
         last = min(watch.seen.get(cluster, 0) for watch in self._watching)
         if last < 2:
             return
-        read = []
+        excerpts = []
         for url in self._access.urls():
             with suppress(grpc.RpcError, NoAddress), self._access.at(url) as member:
-                read.append(excerpt_of(member, url, cluster, last))
-        complete = [excerpt for excerpt in read if excerpt.last == last]
+                excerpts.append(excerpt_of(member, url, cluster, last))
+        complete = [excerpt for excerpt in excerpts if excerpt.last == last]
         self.excerpts.setdefault(cluster, []).extend(complete)
         if complete and newest(etcd).cluster_id == cluster:
             # One less, as etcd gives no hash at the compacted revision.
-            etcd.kvstub.Compact(rpc.CompactionRequest(revision=last - 1), timeout=PATIENCE)
+            etcd.kvstub.Compact(rpc.CompactionRequest(revision=last - 1), timeout=TIMEOUT_SECONDS)
             self.compactions += 1
 
 
@@ -244,30 +250,35 @@ class Batch:
 
 
 def follow(etcd: Any, begin: int) -> Iterator[Batch]:
-    """All changes from a revision on, for `WATCH` seconds.  If that revision is compacted, the
-    first batch has what is left of them.  Raises grpc.RpcError."""
-    over = threading.Event()
+    """Yield all changes from revision `begin` on, for `WATCH_SECONDS`.
+
+    If that revision is compacted, a batch with the remaining keys comes first.  Raises
+    grpc.RpcError.
+    """
+    finished = threading.Event()
 
     def requests() -> Iterator[Any]:
-        wanted = rpc.WatchCreateRequest(**ALL, start_revision=begin)
-        yield rpc.WatchRequest(create_request=wanted)
-        over.wait(WATCH)
+        create = rpc.WatchCreateRequest(**ALL_KEYS, start_revision=begin)
+        yield rpc.WatchRequest(create_request=create)
+        finished.wait(WATCH_SECONDS)
 
     try:
-        for said in rpc.WatchStub(etcd.channel).Watch(requests(), timeout=WATCH):
-            cluster = said.header.cluster_id
-            if said.compact_revision:
-                asked = rpc.RangeRequest(**ALL, revision=said.compact_revision)
-                left = etcd.kvstub.Range(asked, timeout=PATIENCE)
-                changes = sorted(map(_change, left.kvs), key=_revision)
-                yield Batch(left.header.cluster_id, said.compact_revision, changes, compacted=True)
-                yield from follow(etcd, said.compact_revision + 1)
+        for response in rpc.WatchStub(etcd.channel).Watch(requests(), timeout=WATCH_SECONDS):
+            cluster = response.header.cluster_id
+            if response.compact_revision:
+                request = rpc.RangeRequest(**ALL_KEYS, revision=response.compact_revision)
+                remaining = etcd.kvstub.Range(request, timeout=TIMEOUT_SECONDS)
+                changes = sorted(map(_change, remaining.kvs), key=_revision)
+                yield Batch(
+                    remaining.header.cluster_id, response.compact_revision, changes, compacted=True
+                )
+                yield from follow(etcd, response.compact_revision + 1)
                 return
-            if changes := [_change(event.kv) for event in said.events]:
+            if changes := [_change(event.kv) for event in response.events]:
                 begin = changes[-1].revision + 1
             yield Batch(cluster, begin - 1, changes)
     finally:
-        over.set()
+        finished.set()
 
 
 def _change(pair: Any) -> Change:
@@ -281,68 +292,67 @@ def _revision(change: Change) -> int:
 
 
 def excerpt_of(etcd: Any, member: str, cluster: int, last: int) -> Excerpt:
-    """What a member has of that cluster up to revision `last`, or as far as it answers."""
-    found: list[Change] = []
+    """Read a member's changes in `cluster` up to revision `last`, or until it stops answering."""
+    changes: list[Change] = []
     compacted = reached = 0
     with suppress(grpc.RpcError):
         for batch in follow(etcd, 1):
             if batch.cluster != cluster:
                 break
             if batch.compacted:
-                found, compacted = [], batch.revision
-            found += (change for change in batch.changes if change.revision <= last)
+                changes, compacted = [], batch.revision
+            changes += (change for change in batch.changes if change.revision <= last)
             if (reached := min(batch.revision, last)) == last:
                 break
-    return Excerpt(member, compacted, reached, found)
+    return Excerpt(member, compacted, reached, changes)
 
 
 def voters_of(etcd: Any) -> dict[str, str]:
-    """The host of each member, by name.  A healthy cluster has no learners."""
-    listed = etcd.clusterstub.MemberList(rpc.MemberListRequest(), timeout=PATIENCE).members
-    return {one.name: str(urlsplit(one.peerURLs[0]).hostname) for one in listed}
+    """Return the host of each member, by name.  A healthy cluster has no learners."""
+    members = etcd.clusterstub.MemberList(rpc.MemberListRequest(), timeout=TIMEOUT_SECONDS).members
+    return {member.name: str(urlsplit(member.peerURLs[0]).hostname) for member in members}
 
 
 def newest(etcd: Any) -> Any:
-    """The header of an answer of now."""
-    return etcd.kvstub.Range(rpc.RangeRequest(key=b"k"), timeout=PATIENCE).header
+    """Return the header of a linearizable read, which has the cluster ID and current revision."""
+    return etcd.kvstub.Range(rpc.RangeRequest(key=b"k"), timeout=TIMEOUT_SECONDS).header
 
 
 def put(key: str, value: bytes, etcd: Any) -> Any:
-    return etcd.kvstub.Put(rpc.PutRequest(key=key.encode(), value=value), timeout=PATIENCE)
+    return etcd.kvstub.Put(rpc.PutRequest(key=key.encode(), value=value), timeout=TIMEOUT_SECONDS)
 
 
 def value_of(key: str, etcd: Any) -> bytes:
-    """As this member has it; b"" if it has none."""
-    asked = rpc.RangeRequest(key=key.encode(), serializable=True)
-    return b"".join(one.value for one in etcd.kvstub.Range(asked, timeout=PATIENCE).kvs)
+    """Return the member's local value of `key`, or b"" if it has none."""
+    request = rpc.RangeRequest(key=key.encode(), serializable=True)
+    return b"".join(pair.value for pair in etcd.kvstub.Range(request, timeout=TIMEOUT_SECONDS).kvs)
 
 
 def leased(etcd: Any) -> int:
-    """How many keys there are that end with a lease."""
     end = f"{LEASED[:-1]}{chr(ord(LEASED[-1]) + 1)}".encode()
-    asked = rpc.RangeRequest(key=LEASED.encode(), range_end=end, count_only=True)
-    counted: int = etcd.kvstub.Range(asked, timeout=PATIENCE).count
+    request = rpc.RangeRequest(key=LEASED.encode(), range_end=end, count_only=True)
+    counted: int = etcd.kvstub.Range(request, timeout=TIMEOUT_SECONDS).count
     return counted
 
 
 def hash_of(etcd: Any, revision: int) -> int:
-    """Of all that the member has, up to there."""
-    asked = rpc.HashKVRequest(revision=revision)
-    found: int = etcd.maintenancestub.HashKV(asked, timeout=PATIENCE).hash
-    return found
+    """Return the member's hash of its keys up to `revision`."""
+    request = rpc.HashKVRequest(revision=revision)
+    kv_hash: int = etcd.maintenancestub.HashKV(request, timeout=TIMEOUT_SECONDS).hash
+    return kv_hash
 
 
 def advance_raft_index(etcd: Any, entries: int) -> None:
     """Commit raft entries that create no revision."""
     for _ in range(entries):
-        etcd.kvstub.DeleteRange(rpc.DeleteRangeRequest(key=b"missing"), timeout=PATIENCE)
+        etcd.kvstub.DeleteRange(rpc.DeleteRangeRequest(key=b"missing"), timeout=TIMEOUT_SECONDS)
 
 
 def enable_users(etcd: Any, name: str, password: str) -> None:
-    """From here on etcd answers users alone, and this one may do everything."""
+    """Create a user with the root role, and enable authentication."""
     users = rpc.AuthStub(etcd.channel)
-    users.UserAdd(rpc.AuthUserAddRequest(name=name, password=password), timeout=PATIENCE)
-    users.RoleAdd(rpc.AuthRoleAddRequest(name="root"), timeout=PATIENCE)
+    users.UserAdd(rpc.AuthUserAddRequest(name=name, password=password), timeout=TIMEOUT_SECONDS)
+    users.RoleAdd(rpc.AuthRoleAddRequest(name="root"), timeout=TIMEOUT_SECONDS)
     granted = rpc.AuthUserGrantRoleRequest(user=name, role="root")
-    users.UserGrantRole(granted, timeout=PATIENCE)
-    users.AuthEnable(rpc.AuthEnableRequest(), timeout=PATIENCE)
+    users.UserGrantRole(granted, timeout=TIMEOUT_SECONDS)
+    users.AuthEnable(rpc.AuthEnableRequest(), timeout=TIMEOUT_SECONDS)

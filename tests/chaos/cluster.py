@@ -1,4 +1,4 @@
-"""A cluster under schedulers that may be killed, and what its clients need of it."""
+"""The cluster of a chaos run, with its two schedulers, Mesos and ZooKeeper."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ from tests.support.real_etcd import VERSIONS, binary
 from tests.support.real_zookeeper import ZooKeeperServers
 
 HOSTS = 7
-"""For five members, one more while another is replaced, and one that is away."""
+"""Enough hosts for five members, one replacement, and one host that is unavailable."""
 HEALED_WITHIN = 600.0
-"""Seconds in which a cluster heals, whatever was done to it."""
+"""The seconds within which a cluster must recover from any fault."""
 RESEED_TIMEOUT = 120.0
 """Seconds.  Longer than two overlapping outages, so that those never justify a reseed."""
-PLANNED = {"rolling", "member_to_replace", "member_to_restart"}
-"""What a healthy cluster says of orders that are not carried out yet."""
+PENDING_REQUEST_REASONS = {"rolling", "member_to_replace", "member_to_restart"}
+"""The reasons that a healthy cluster reports while an operator's request is pending."""
 ROOT = ("root", "a-password")
 OLD, NEWEST = VERSIONS
 VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 @frozen
 class Kind:
-    """What a seed draws before anything happens."""
+    """The size, etcd version and features of a cluster, which are drawn from the run's seed."""
 
     size: int
     version: str
@@ -64,8 +64,8 @@ class Kind:
 
     def __str__(self) -> str:
         features = {"TLS": self.tls, "users": self.users, "volumes": self.volumes}
-        has = [name if there else f"no {name}" for name, there in features.items()]
-        return f"{self.size} members, etcd {self.version}, {', '.join(has)}"
+        labels = [name if enabled else f"no {name}" for name, enabled in features.items()]
+        return f"{self.size} members, etcd {self.version}, {', '.join(labels)}"
 
 
 class Unhealed(Exception):
@@ -74,17 +74,17 @@ class Unhealed(Exception):
 
 @define(eq=False)
 class Cluster:
-    """All that a fault can hit."""
+    """A running cluster, with everything that a fault can hit."""
 
     kind: Kind
     here: Stand
     machines: Machines
     zookeeper: ZooKeeperServers
     flags: tuple[str, ...]
-    """Of both schedulers."""
+    """The flags of both schedulers."""
     tls_identity: IdentityProvider | None
     certificate: tuple[str, ...]
-    """The flags for a proxy."""
+    """The TLS flags for a proxy."""
     version: str
     witness: Witness
     schedulers: list[Scheduler] = field(factory=list)
@@ -94,115 +94,123 @@ class Cluster:
     needs_rollout: bool = False
     """Whether the record was rebuilt since the last rollout, and lacks the executors' versions."""
     old_records: list[bytes] = field(factory=list)
-    """Backups of ZooKeeper."""
+    """Earlier copies of the record, which stand for backups of ZooKeeper."""
     corruption: Corruption = field(factory=Corruption)
     violations: list[str] = field(factory=list)
-    """Those that were noticed during the run."""
+    """The violations that were noticed during the run."""
 
-    def _scheduler(self, *flags: str) -> Scheduler:
+    def _start_scheduler(self, *flags: str) -> Scheduler:
         return self.here.scheduler(*self.flags, *flags, artifact_port=0)
 
     def start_schedulers(self) -> None:
         while len(self.schedulers) < 2:
-            self.schedulers.append(self._scheduler())
+            self.schedulers.append(self._start_scheduler())
 
     def kill_schedulers(self) -> None:
-        """They stay down until `start_schedulers`."""
+        """Kill both schedulers.  They stay down until `start_schedulers`."""
         while self.schedulers:
             self.schedulers.pop().kill()
 
     def rebuild_record(self, size: int) -> None:
-        """Stops all schedulers, starts one with -rebuild-record, and then the other without it.
-        The cluster's size was in the record, too."""
+        """Stop all schedulers, start one with -rebuild-record, and then the other without it.
+
+        `size` is needed because the cluster's size was lost with the record.
+        """
         self._set_flag("-cluster-size", str(size))
         while self.schedulers:
             self.schedulers.pop().daemon.end(signal.SIGTERM)
-        self.schedulers.append(self._scheduler("-rebuild-record"))
+        self.schedulers.append(self._start_scheduler("-rebuild-record"))
         self.needs_rollout = True
         self.until("healthy")
         self.start_schedulers()
 
     def restart_schedulers(self, flag: str, value: str) -> None:
-        """With another value of that flag."""
+        """Restart the schedulers with a new value of `flag`, and wait for a healthy cluster."""
         self._set_flag(flag, value)
-        for one in self.schedulers:
-            one.daemon.end(signal.SIGTERM)
+        for scheduler in self.schedulers:
+            scheduler.daemon.end(signal.SIGTERM)
         self.settle()
 
     def _set_flag(self, flag: str, value: str) -> None:
-        others = [one for one in self.flags if not one.startswith(f"{flag}=")]
+        others = [other for other in self.flags if not other.startswith(f"{flag}=")]
         self.flags = (*others, f"{flag}={value}")
 
     def wait(self, seconds: float) -> None:
-        """Meanwhile somebody starts again what ended by itself."""
-        over = time.monotonic() + seconds
-        while (left := over - time.monotonic()) > 0:
+        """Wait for `seconds`, while restarting exited daemons and polling the schedulers."""
+        deadline = time.monotonic() + seconds
+        while (remaining := deadline - time.monotonic()) > 0:
             self.tend()
             self.said()
-            time.sleep(min(left, 1.0))
+            time.sleep(min(remaining, 1.0))
 
     def tend(self) -> None:
-        """What supervisors do."""
+        """Restart the agents and schedulers that have exited.  A traceback is a violation."""
         self.machines.tend()
-        for number, one in enumerate(self.schedulers):
-            if one.daemon.process.poll() is not None:
-                self.schedulers[number] = self._scheduler()
-                said = one.daemon.drain()
-                if any(line.startswith("Traceback") for line in said):
-                    self.violations.append(f"a scheduler crashed: {said[-1]}")
+        for number, scheduler in enumerate(self.schedulers):
+            if scheduler.daemon.process.poll() is not None:
+                self.schedulers[number] = self._start_scheduler()
+                output = scheduler.daemon.drain()
+                if any(line.startswith("Traceback") for line in output):
+                    self.violations.append(f"a scheduler crashed: {output[-1]}")
 
-    def said(self) -> dict[str, Any]:
-        """What the scheduler that acts says; {} while there is none."""
-        for one in self.schedulers:
+    def stats(self) -> dict[str, Any]:
+        """Return the active scheduler's /stats, or {} if there is none.
+
+        Also update `members`, and collect reports of corruption.
+        """
+        for scheduler in self.schedulers:
             with suppress(OSError, http.client.HTTPException, json.JSONDecodeError):
-                said = _stats(one.admin)
-                self.members = said["members"] or self.members
-                if said["role"] == "leader":
-                    self.corruption.note(said)
-                    return said
+                stats = _stats(scheduler.admin)
+                self.members = stats["members"] or self.members
+                if stats["role"] == "leader":
+                    self.corruption.note(stats)
+                    return stats
         return {}
 
     def wait_for(self, condition: Callable[[], T], what: str) -> T:
-        """Returns the first true value of `condition`.  Raises Unhealed."""
-        over = time.monotonic() + HEALED_WITHIN
-        while not (found := condition()):
-            if time.monotonic() > over:
-                said = self.said()
-                why = f"{said.get('phase', 'no scheduler acts')}: {said.get('why', '')}"
+        """Wait for a true value of `condition`, and return it.  Raises NotRecovered."""
+        deadline = time.monotonic() + HEALED_WITHIN
+        while not (result := condition()):
+            if time.monotonic() > deadline:
+                stats = self.said()
+                why = f"{stats.get('phase', 'no scheduler acts')}: {stats.get('why', '')}"
                 raise Unhealed(f"{what}: not within {HEALED_WITHIN:g} s; {why}")
             self.wait(0.1)
-        return found
+        return result
 
     def settle(self) -> None:
-        """Until all members serve, and nothing is under way.  Raises Unhealed."""
+        """Wait until all members serve, and nothing is in progress.  Raises NotRecovered."""
 
         def settled() -> bool:
-            said = self.said()
-            if said.get("phase") != "healthy" or said["under_way"]:
+            stats = self.said()
+            if stats.get("phase") != "healthy" or stats["under_way"]:
                 return False
-            return not PLANNED & {one["reason"] for one in said["reasons"]} and self._all_run()
+            return (
+                not PENDING_REQUEST_REASONS & {entry["reason"] for entry in stats["reasons"]}
+                and self._all_members_run()
+            )
 
         self.wait_for(settled, "the cluster is healthy")
-        if {one["version"] for one in self.members} == {NEWEST}:
+        if {member["version"] for member in self.members} == {NEWEST}:
             self.newest_since = min(self.newest_since, time.monotonic())
 
-    def _all_run(self) -> bool:
-        """Of a member that has just ended the scheduler may not know yet."""
+    def _all_members_run(self) -> bool:
+        """Return whether each member's executor and etcd run.  The scheduler's view may lag."""
         try:
-            for one in self.members:
-                executor_process(self.here.folder, one["name"])
-                etcd_process(self.here.folder, one["name"])
+            for member in self.members:
+                executor_process(self.here.folder, member["name"])
+                etcd_process(self.here.folder, member["name"])
         except AssertionError:
             return False
         return True
 
     def until(self, phase: str) -> None:
-        """Raises Unhealed."""
+        """Wait until the cluster is in `phase`.  Raises NotRecovered."""
         self.wait_for(lambda: self.said().get("phase") == phase, f"the cluster is {phase}")
 
     @contextmanager
     def replaced(self) -> Iterator[None]:
-        """Returns once a cluster with another id answers.  Raises Unhealed."""
+        """Wait, after the block, until a cluster with a new ID answers.  Raises NotRecovered."""
         before = self.cluster_id()
         yield
         self.wait_for(
@@ -211,43 +219,48 @@ class Cluster:
         )
 
     def cluster_id(self) -> int:
-        """Return the cluster's ID, according to etcd.  Raises Unhealed."""
+        """Return the cluster's ID, according to etcd.  Raises NotRecovered."""
         return self.wait_for(lambda: self.ask(newest), "etcd answers").cluster_id
 
     def leader(self) -> str:
-        """Return the name of etcd's leader.  Raises Unhealed."""
+        """Return the name of etcd's leader.  Raises NotRecovered."""
         return self.wait_for(lambda: self.said().get("leader"), "etcd has a leader")
 
     def voters(self) -> dict[str, str]:
-        """The host of each voter, according to etcd.  Raises Unhealed."""
+        """Return the host of each voter, according to etcd.  Raises NotRecovered."""
         return self.wait_for(lambda: self.ask(voters_of), "etcd lists its members")
 
-    def ask(self, question: Callable[[Any], T], member: str = "") -> T | None:
-        """The answer of that member, or else of the first one that gives one."""
-        own = [one["clientURL"] for one in self.members if one["name"] == member]
-        for url in own if member else self.urls():
+    def ask(self, request: Callable[[Any], T], member: str = "") -> T | None:
+        """Call `request` with a client of `member`, or by default of each member in turn.
+
+        Return the first result, or None if every call fails.
+        """
+        member_urls = [entry["clientURL"] for entry in self.members if entry["name"] == member]
+        for url in member_urls if member else self.urls():
             with suppress(grpc.RpcError), self.access.at(url) as etcd:
-                return question(etcd)
+                return request(etcd)
         return None
 
     def back_up(self) -> Path:
-        """Takes a backup, and returns its file."""
+        """Take a backup, and return its file."""
         self.order("backup", "now", "-wait")
         return max(self.witness.backups.rglob("*.db"), key=lambda path: path.stat().st_mtime)
 
-    def order(self, *words: str) -> str:
-        """What etcd-mesos-ctl prints; it must succeed."""
-        admin = f"-admin={','.join(one.admin for one in self.schedulers)}"
+    def order(self, *arguments: str) -> str:
+        """Run etcd-mesos-ctl, and return its output.  Raises NotRecovered if it fails."""
+        admin = f"-admin={','.join(scheduler.admin for scheduler in self.schedulers)}"
         token = f"-token-file={self.here.folder}/token"
-        done = execute(CTL, admin, token, *words, seconds=HEALED_WITHIN)
-        if done.returncode:
-            raise Unhealed(f"`etcd-mesos-ctl {' '.join(words)}` failed: {done.stderr.strip()}")
-        return done.stdout
+        result = execute(CTL, admin, token, *arguments, seconds=HEALED_WITHIN)
+        if result.returncode:
+            raise Unhealed(
+                f"`etcd-mesos-ctl {' '.join(arguments)}` failed: {result.stderr.strip()}"
+            )
+        return result.stdout
 
     def urls(self) -> list[str]:
-        """Of the members; while no scheduler answers, those that were told last."""
-        found = [one["clientURL"] for one in self.members if one["clientURL"]]
-        return found or ["http://127.0.0.1:1"]
+        """Return the members' last known client URLs, or a closed port's URL if there are none."""
+        client_urls = [member["clientURL"] for member in self.members if member["clientURL"]]
+        return client_urls or ["http://127.0.0.1:1"]
 
     @property
     def access(self) -> Access:
@@ -255,16 +268,16 @@ class Cluster:
 
 
 def _stats(admin: str) -> dict[str, Any]:
-    """Soon, or not at all: it may stand still."""
+    """Fetch a scheduler's /stats.  The timeout is short, because the scheduler may be frozen."""
     with closing(http.client.HTTPConnection(admin, timeout=2.0)) as connection:
         connection.request("GET", "/stats")
-        said: dict[str, Any] = json.load(connection.getresponse())
-    return said
+        stats: dict[str, Any] = json.load(connection.getresponse())
+    return stats
 
 
 @contextmanager
 def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
-    """Healthy when it is handed out."""
+    """Start a cluster, and yield it once it is healthy.  `apart` gives each host a namespace."""
     backups = folder / "backups"
     backups.mkdir()
     flags, tls_identity, certificate = (), None, ()
@@ -278,10 +291,10 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
     with (
         machines(folder, HOSTS, apart=apart) as hosts,
         closing(ZooKeeperServers(1, folder / "zookeeper")) as servers,
-        on(folder, hosts.master) as here,
+        on(folder, hosts.master) as stand,
     ):
         servers.start()
-        always = (
+        common_flags = (
             f"-cluster-size={kind.size}",
             f"-etcd-bin={binary(kind.version)}",
             token_flag(folder),
@@ -291,34 +304,34 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
             "-probe-interval-seconds=1",
             "-compare-interval=5",
             "-sandbox-disk-limit=1024",
-            # The checker reads all that ever happened.
+            # The checker needs the whole history.
             "-auto-compaction-retention=0",
             f"-backup-url=file://{backups}",
             "-backup-interval=10h",
             f"-artifact-dir={folder}/programs",
         )
         witness = Witness(folder, backups, hosts.hosts, Truth(RESEED_TIMEOUT))
-        made = Cluster(
+        new_cluster = Cluster(
             *(
                 kind,
-                here,
+                stand,
                 hosts,
                 servers,
-                (*always, *flags),
+                (*common_flags, *flags),
                 tls_identity,
                 certificate,
                 kind.version,
                 witness,
             )
         )
-        made.start_schedulers()
-        made.settle()
-        made.old_records.append(record.copy(servers))
+        new_cluster.start_schedulers()
+        new_cluster.settle()
+        new_cluster.old_records.append(record.copy(servers))
         if kind.users:
-            with evolve(made.access, user=("", "")).at(made.urls()[0]) as etcd:
+            with evolve(new_cluster.access, user=("", "")).at(new_cluster.urls()[0]) as etcd:
                 # Tokens then name an index that a new cluster does not soon reach by itself.
                 advance_raft_index(etcd, 1000)
                 enable_users(etcd, *ROOT)
             # Backups need a token, which schedulers get with their next probe.
-            made.wait(5.0)
-        yield made
+            new_cluster.wait(5.0)
+        yield new_cluster

@@ -21,12 +21,12 @@ _ENTRY, _HARD_STATE = 2, 3
 
 
 def value(client: str, number: int) -> str:
-    """The value of a client's request with this number."""
+    """Return the unique value that a client writes in its request `number`."""
     return f"<{client}-{number}>"
 
 
 def below(folder: Path) -> Iterator[Path]:
-    """Every data directory, every snapshot or backup file, and every backup's change log."""
+    """Yield every data directory, snapshot, backup and change log below `folder`."""
     for parent, folders, files in os.walk(folder):
         if "member" in folders:
             folders.remove("member")
@@ -36,34 +36,36 @@ def below(folder: Path) -> Iterator[Path]:
 
 
 def values_in(copy: Path) -> frozenset[str]:
-    """The values that a copy holds as committed.  Its etcd may be running."""
-    found: set[bytes] = set()
+    """Return the committed values in a copy.  Its etcd may be running."""
+    values: set[bytes] = set()
     # Mesos may delete an old sandbox at any time.
     with suppress(FileNotFoundError):
         if copy.suffix == ".log":
-            return frozenset(one.decode() for one in _logged(copy))
+            return frozenset(raw.decode() for raw in _values_in_change_log(copy))
         if copy.is_dir():
-            for data in _committed(copy / "member" / "wal"):
-                found.update(VALUE.findall(data))
+            for data in _committed_entries(copy / "member" / "wal"):
+                values.update(VALUE.findall(data))
             copy = copy / "member" / "snap" / "db"
         # A database holds only what was applied, even in its free pages.
-        found.update(VALUE.findall(copy.read_bytes()))
-    return frozenset(one.decode() for one in found)
+        values.update(VALUE.findall(copy.read_bytes()))
+    return frozenset(raw.decode() for raw in values)
 
 
-def _logged(log: Path) -> Iterator[bytes]:
-    """The values in the segments that continue their backup without a gap."""
+def _values_in_change_log(log: Path) -> Iterator[bytes]:
+    """Yield the values in the segments that continue their backup without a gap."""
     reached = json.loads(log.with_suffix(".json").read_text())["revision"]
-    named = ((*map(int, file.name.split("-")[:2]), file) for file in log.glob("[0-9]*.seg"))
-    for after, last, file in sorted(named):
+    segments = ((*map(int, file.name.split("-")[:2]), file) for file in log.glob("[0-9]*.seg"))
+    for after, last, file in sorted(segments):
         if after <= reached:
             reached = max(reached, last)
             yield from VALUE.findall(file.read_bytes())
 
 
-def _committed(wal: Path) -> list[bytes]:
-    """The data of the log's entries up to its commit index."""
-    entries, commit = {}, 0
+def _committed_entries(wal: Path) -> list[bytes]:
+    """Return the data of the write-ahead log's entries, up to its commit index."""
+    # Protobuf fields: Record has type 1 and data 3, Entry index 3 and data 4, HardState commit 3.
+    entries = {}
+    commit = 0
     for file in sorted(wal.glob("*.wal")):
         for record in _records(file):
             if record.get(1) == _ENTRY:
@@ -75,33 +77,37 @@ def _committed(wal: Path) -> list[bytes]:
 
 
 def _records(file: Path) -> Iterator[dict]:
-    """Each record follows 8 bytes with its length and padding.  A torn record ends the file."""
+    """Yield the records of a WAL file, up to the first torn one.
+
+    Each record follows 8 bytes with its length and padding.
+    """
     with (
         file.open("rb") as opened,
         suppress(IndexError, ValueError, struct.error),
         mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as log,
     ):
-        at = 0
-        while header := struct.unpack_from("<Q", log, at)[0]:
+        offset = 0
+        while header := struct.unpack_from("<Q", log, offset)[0]:
             size, padding = header & (1 << 56) - 1, header >> 56 & 7
-            yield _fields(log[at + 8 : at + 8 + size])
-            at += 8 + size + padding
+            yield _fields(log[offset + 8 : offset + 8 + size])
+            offset += 8 + size + padding
 
 
 def _fields(message: bytes) -> dict:
-    """The numbers and byte strings of a protobuf message, by field number."""
-    found, at = {}, 0
-    while at < len(message):
-        tag, at = _varint(message, at)
-        content, at = _varint(message, at)
+    """Return the numbers and byte strings of a protobuf message, by field number."""
+    fields, offset = {}, 0
+    while offset < len(message):
+        tag, offset = _varint(message, offset)
+        content, offset = _varint(message, offset)
         if tag & 7 == 2:
-            content, at = message[at : at + content], at + content
-        found[tag >> 3] = content
-    return found
+            content, offset = message[offset : offset + content], offset + content
+        fields[tag >> 3] = content
+    return fields
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
+def _varint(data: bytes, offset: int) -> tuple[int, int]:
+    """Decode the varint at `offset`, and return it with the offset of the next byte."""
     number = shift = 0
-    while data[at] & 0x80:
-        number, shift, at = number | (data[at] & 0x7F) << shift, shift + 7, at + 1
-    return number | data[at] << shift, at + 1
+    while data[offset] & 0x80:
+        number, shift, offset = number | (data[offset] & 0x7F) << shift, shift + 7, offset + 1
+    return number | data[offset] << shift, offset + 1

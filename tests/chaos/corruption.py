@@ -1,4 +1,4 @@
-"""Changes one byte in a member's database, and judges what the schedulers report as corrupt."""
+"""Changes one byte in a member's database, and checks the schedulers' reports of corruption."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def wrong_value(member: str) -> bytes:
 
 
 def flip(database: Path, member: str) -> None:
-    """Changes the right value into the wrong one, in free pages too.  etcd must not be writing."""
+    """Change the right value into the wrong one, in free pages too.  etcd must not be writing."""
     right = right_value(member)
     with database.open("r+b") as file, mmap.mmap(file.fileno(), 0) as content:
         while (at := content.find(right, 0)) >= 0:
@@ -41,16 +41,21 @@ class Corruption:
     flipped: set[str] = field(factory=set)
     findings: set[str] = field(factory=set)
     comparisons: set[str] = field(factory=set)
-    """The times of those that were seen in /stats."""
+    """The times of the comparisons that were seen in /stats."""
 
     def note(self, stats: Mapping[str, Any]) -> None:
-        """Takes in the /stats of the scheduler that acts."""
-        self.findings |= {one["text"] for one in stats["findings"] if one["name"] == "corrupt"}
+        """Collect the corruption findings and comparison time from the active scheduler."""
+        self.findings |= {
+            finding["text"] for finding in stats["findings"] if finding["name"] == "corrupt"
+        }
         if at := (stats["comparison"] or {}).get("at"):
             self.comparisons.add(at)
 
     def violations(self, log: Iterable[str], backups: Path) -> Iterator[str]:
-        """`log` has the lines of all schedulers, and so every event."""
+        """Yield a line for each false or missing report of corruption, and each corrupt backup.
+
+        `log` has the lines of all schedulers, and so every event.
+        """
         events = [line for line in log if _DIFFERS.search(line) or _NAMES_NO_MEMBER.search(line)]
         reported: set[str] = set()
         for text in (*sorted(self.findings), *events):
@@ -65,11 +70,14 @@ class Corruption:
         yield from self.wrong_backups(backups)
 
     def wrong_backups(self, backups: Path) -> Iterator[str]:
-        """A backup counts once its manifest exists."""
+        """Yield a line for each backup that has a flipped value.
+
+        It counts only with a manifest.
+        """
         for snapshot in sorted(backups.rglob(f"*{SNAPSHOT_SUFFIX}")):
             if snapshot.with_name(
                 snapshot.name.removesuffix(SNAPSHOT_SUFFIX) + MANIFEST_SUFFIX
             ).exists():
                 content = snapshot.read_bytes()
-                for member in sorted(one for one in self.flipped if wrong_value(one) in content):
+                for member in sorted(name for name in self.flipped if wrong_value(name) in content):
                     yield f"the backup {snapshot.name} has the wrong value of {member}"

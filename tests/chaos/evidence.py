@@ -1,4 +1,4 @@
-"""The clients of a run, and all that can be held against a cluster once they have stopped."""
+"""Runs the clients of a chaos run, and collects the checker's input from them and the members."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ SERVED_WITHIN = 60.0
 
 @define(eq=False)
 class Clients:
-    """Half of them connect to members.  The others use the tcp front or the default front."""
+    """The clients of a run.
+
+    Half connect to members, and the others to the tcp or default front.
+    """
 
     cluster: Cluster
     asking: list[Asking]
@@ -37,13 +40,13 @@ class Clients:
     compacting: Compacting
 
     def stop(self) -> None:
-        for one in (self.compacting, *self.asking):
-            one.stop()
+        for client in (self.compacting, *self.asking):
+            client.stop()
 
     def check_served(self) -> None:
         """Wait until every client is served again, or until the cluster is not healthy.
 
-        Raises Unhealed if a client hangs although the cluster stays healthy.
+        Raises NotRecovered if a client hangs although the cluster stays healthy.
         """
         since = time.monotonic()
         while self.cluster.said().get("phase") == "healthy":
@@ -58,55 +61,68 @@ class Clients:
             self.cluster.wait(0.2)
 
     def answers(self) -> list[Answer]:
-        return [answer for one in self.asking for answer in one.answers]
+        return [answer for client in self.asking for answer in client.answers]
 
     def leases(self) -> list[Lease]:
-        found = [one for one in self.asking if isinstance(one, Leasing)]
-        return [lease for one in found for lease in one.leases.values()]
+        lease_clients = [client for client in self.asking if isinstance(client, Leasing)]
+        return [lease for client in lease_clients for lease in client.leases.values()]
 
     def watches(self) -> list[tuple[int, list[Change]]]:
-        return [item for one in self.watching for item in one.histories.items()]
+        return [item for client in self.watching for item in client.histories.items()]
 
     def histories(self) -> list[History]:
-        """Once all have stopped, and the cluster is healthy: the past ones as they were followed,
-        the present one as every member tells it.  Raises grpc.RpcError."""
+        """Return the history of every cluster in this run, oldest first.
+
+        Past histories come from the watches, and the present one from every member.  The clients
+        must have stopped, and the cluster must be healthy.  Raises grpc.RpcError.
+        """
         cluster, answers = self.cluster, self.answers()
         with cluster.access.at(cluster.urls()[0]) as etcd:
             present = newest(etcd)
-        past = {one.cluster for one in answers if one.revision} - {present.cluster_id}
-        since = {one: first_answer(one, answers) for one in (*past, present.cluster_id)}
-        found = [self._followed(one) for one in sorted(past, key=since.__getitem__)]
+        past = {answer.cluster for answer in answers if answer.revision} - {present.cluster_id}
+        since = {
+            cluster_id: first_answer(cluster_id, answers)
+            for cluster_id in (*past, present.cluster_id)
+        }
+        histories = [
+            self._watched_history(cluster_id) for cluster_id in sorted(past, key=since.__getitem__)
+        ]
         earlier, final = self.compacting.excerpts.get(present.cluster_id, []), []
         for member in cluster.members:
             with cluster.access.at(member["clientURL"]) as etcd:
                 final.append(excerpt_of(etcd, member["name"], present.cluster_id, present.revision))
         logs = {excerpt.member: joined([*earlier, excerpt]) for excerpt in final}
         excerpts = [*earlier, *final]
-        found.append(History(present.cluster_id, logs, excerpts[0].compacted, excerpts=excerpts))
-        return [evolve(one, raised=since[one.cluster] > cluster.newest_since) for one in found]
+        histories.append(
+            History(present.cluster_id, logs, excerpts[0].compacted, excerpts=excerpts)
+        )
+        return [
+            evolve(history, raised=since[history.cluster] > cluster.newest_since)
+            for history in histories
+        ]
 
-    def _followed(self, cluster: int) -> History:
-        """The history of a past cluster, from the watch that got furthest."""
-        logs = [log for one, log in self.watches() if one == cluster]
+    def _watched_history(self, cluster: int) -> History:
+        """Return the history of a past cluster, from the watch that got furthest."""
+        logs = [log for cluster_id, log in self.watches() if cluster_id == cluster]
         longest = max(logs, key=lambda log: log[-1].revision if log else 0, default=[])
-        compacted = max(one.compacted.get(cluster, 0) for one in self.watching)
+        compacted = max(client.compacted.get(cluster, 0) for client in self.watching)
         excerpts = self.compacting.excerpts.get(cluster, [])
         return History(cluster, {"a watch": longest}, compacted, excerpts=excerpts)
 
     def hashes(self) -> dict[str, int]:
-        """Of all that each member has."""
-        found = {}
+        """Return each member's hash of its keys at the current revision."""
+        by_member = {}
         with self.cluster.access.at(self.cluster.urls()[0]) as etcd:
             last = newest(etcd).revision
         for member in self.cluster.members:
             with self.cluster.access.at(member["clientURL"]) as etcd:
-                found[member["name"]] = hash_of(etcd, last)
-        return found
+                by_member[member["name"]] = hash_of(etcd, last)
+        return by_member
 
     def leases_end(self) -> None:
-        """Those that nobody keeps alive any more; returns when they are over, or much too late."""
-        over = time.monotonic() + 60.0
-        while time.monotonic() < over:
+        """Wait until all leased keys have expired, for at most a minute."""
+        deadline = time.monotonic() + 60.0
+        while time.monotonic() < deadline:
             with suppress(grpc.RpcError), self.cluster.access.at(self.cluster.urls()[0]) as etcd:
                 if leased(etcd) == 0:
                     return
@@ -115,12 +131,12 @@ class Clients:
 
 @contextmanager
 def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
-    """At work until the end of the block at the latest."""
+    """Run two proxies and all clients.  The clients stop at the end of the block at the latest."""
     flags = ("-cluster-name=mycluster", *cluster.certificate)
     with (
         proxy(cluster.here.master, cluster.kind.version, *flags) as default,
         proxy(cluster.here.master, cluster.kind.version, *flags, "-front=tcp") as tcp,
-        ExitStack() as closing,
+        ExitStack() as stack,
     ):
         routes = (
             cluster.access,
@@ -132,6 +148,6 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
         asking += [Leasing(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
         watching = [Watching(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
         compacting = Compacting(cluster.access, seed, watching)
-        for one in (*asking, *watching, compacting):
-            closing.callback(one.stop)
+        for client in (*asking, *watching, compacting):
+            stack.callback(client.stop)
         yield Clients(cluster, asking, watching, compacting)

@@ -1,4 +1,4 @@
-"""What happens to a cluster: things break, and operators do their work.
+"""The faults of a chaos run: failures, and an operator's commands.
 
 A fault is a context manager.  It does its damage on entry.  On exit it waits for its duration and
 repairs the damage, or waits for the result.  A second fault inside the block overlaps with it.
@@ -29,8 +29,8 @@ from tests.end_to_end.stand import etcd_process, executor_process
 from tests.support.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
 from tests.support.real_etcd import binary
 
-USUAL, LONGEST = 10.0, 60.0
-"""Seconds that something is away, frozen or cut off."""
+USUAL_SECONDS, MAX_SECONDS = 10.0, 60.0
+"""The typical and the longest time for which a victim is down, frozen or cut off."""
 
 ACCIDENTS = (
     "etcd_killed",
@@ -82,41 +82,43 @@ GRAY = (
 """Faults that leave members alive but slow.  They check the scheduler's response, which a second
 fault would change, so they overlap with no other."""
 FLIP = "byte_flipped"
-"""It overlaps with no other either, as a second fault could spread the damage."""
+"""The corruption fault.  It overlaps with no other, which could spread the damage."""
 _PADDING = b"." * 8192
 """Gives a value database pages of its own, which later writes do not rewrite."""
 _SLOW_FINDINGS = ("slow_member", "slow_disk")
 _NEED_NAMESPACES = ("host_cut_off", "disk_full")
 _NEED_STRACE = ("follower_disk_hangs", "leader_disk_slow", "all_disks_slow")
-_ONLY_ONE = ("master", "zookeeper")
+_SINGLE_SERVERS = ("master", "zookeeper")
 """A run has one of each, so two faults cannot hit it at the same time."""
 
 Fault = Iterator[None]
 
 
 def possible(names: Sequence[str], cluster: Cluster) -> list[str]:
-    """Those of the faults that this machine can produce."""
+    """Return the faults among `names` that this machine can produce."""
     impossible = () if cluster.machines.apart else _NEED_NAMESPACES
     impossible += _NEED_STRACE if slow_disk_blocker() else ()
     return [name for name in names if name not in impossible]
 
 
 def accident_during(first: str, cluster: Cluster, draw: random.Random) -> str:
-    """Draws a fault that can overlap with `first`."""
-    taken = tuple(part for part in _ONLY_ONE if first.startswith(part))
-    return draw.choice([one for one in possible(ACCIDENTS, cluster) if not one.startswith(taken)])
+    """Draw a fault that can overlap with `first`."""
+    excluded = tuple(part for part in _SINGLE_SERVERS if first.startswith(part))
+    return draw.choice(
+        [name for name in possible(ACCIDENTS, cluster) if not name.startswith(excluded)]
+    )
 
 
 @define(eq=False)
 class Faults:
-    """One turn of the driver.  `random` draws the victims and the durations."""
+    """Injects the faults of one turn.  `random` draws the victims and the durations."""
 
     cluster: Cluster
     random: random.Random
-    _hit: list[Host] = field(factory=list, init=False)
+    _hosts_hit: list[Host] = field(factory=list, init=False)
 
     def strike(self, first: str, second: str = "") -> None:
-        """Runs the fault `first`, and `second` while that lasts."""
+        """Run the fault `first`, and `second` while that lasts."""
         if second:
             self.cluster.settle()
         print(first.replace("_", " "), end="", flush=True)
@@ -128,105 +130,109 @@ class Faults:
 
     # Victims and durations
 
-    def _tell(self, words: str) -> None:
-        print(f", {words}", end="", flush=True)
+    def _print_detail(self, detail: str) -> None:
+        print(f", {detail}", end="", flush=True)
 
-    def _seconds(self) -> float:
-        seconds = min(LONGEST, 1.0 + self.random.expovariate(1 / USUAL))
-        self._tell(f"{seconds:.0f} s")
+    def _draw_seconds(self) -> float:
+        seconds = min(MAX_SECONDS, 1.0 + self.random.expovariate(1 / USUAL_SECONDS))
+        self._print_detail(f"{seconds:.0f} s")
         return seconds
 
-    def _lasting(self) -> Fault:
-        """Lasts for a drawn time, or until the overlapping fault is over."""
-        over = time.monotonic() + self._seconds()
+    def _last_random_time(self) -> Fault:
+        """Yield to the overlapping fault, if any, and then wait for the rest of a drawn
+        duration."""
+        deadline = time.monotonic() + self._draw_seconds()
         yield
-        self.cluster.wait(over - time.monotonic())
+        self.cluster.wait(deadline - time.monotonic())
 
-    def _members(self) -> list[str]:
-        """All names, in random order."""
-        found = sorted(str(one["name"]) for one in self.cluster.members)
-        return self.random.sample(found, len(found))
+    def _shuffled_members(self) -> list[str]:
+        """Return the members' names in random order."""
+        names = sorted(str(member["name"]) for member in self.cluster.members)
+        return self.random.sample(names, len(names))
 
-    def _member(self) -> str:
-        name = self._members()[0]
-        self._tell(name)
+    def _pick_member(self) -> str:
+        name = self._shuffled_members()[0]
+        self._print_detail(name)
         return name
 
-    def _process(self, find: Callable[[Path, str], int]) -> int:
-        """The process of a random member.  Waits if no member has one."""
+    def _pick_process(self, find: Callable[[Path, str], int]) -> int:
+        """Return the pid that `find` gives for a random member.  Wait if no member has one."""
 
         def any_process() -> int:
-            for name in self._members():
+            for name in self._shuffled_members():
                 with suppress(AssertionError):
                     pid = find(self.cluster.here.folder, name)
-                    self._tell(name)
+                    self._print_detail(name)
                     return pid
             return 0
 
         return self.cluster.wait_for(any_process, "a member runs")
 
-    def _host(self) -> Host:
-        """The host of a random member, other than the one that this turn has already hit."""
-        taken = {str(one["hostname"]) for one in self.cluster.members}
-        hosts = [one for one in self.cluster.machines.hosts if one not in self._hit]
-        found = self.random.choice([one for one in hosts if one.address in taken] or hosts)
-        self._hit.append(found)
-        self._tell(found.name)
-        return found
+    def _pick_host(self) -> Host:
+        """Return a random host that this turn has not hit yet, preferably one with a member."""
+        in_use = {str(member["hostname"]) for member in self.cluster.members}
+        hosts = [host for host in self.cluster.machines.hosts if host not in self._hosts_hit]
+        victim = self.random.choice([host for host in hosts if host.address in in_use] or hosts)
+        self._hosts_hit.append(victim)
+        self._print_detail(victim.name)
+        return victim
 
-    def _frozen(self, pid: int) -> Fault:
+    def _freeze(self, pid: int) -> Fault:
         _signal(pid, signal.SIGSTOP)
-        yield from self._lasting()
+        yield from self._last_random_time()
         _signal(pid, signal.SIGCONT)
 
     # Members
 
     def etcd_killed(self) -> Fault:
-        _signal(self._process(etcd_process), signal.SIGKILL)
+        _signal(self._pick_process(etcd_process), signal.SIGKILL)
         yield
 
     def etcd_frozen(self) -> Fault:
-        yield from self._frozen(self._process(etcd_process))
+        yield from self._freeze(self._pick_process(etcd_process))
 
     def executor_killed(self) -> Fault:
-        _signal(self._process(executor_process), signal.SIGKILL)
+        _signal(self._pick_process(executor_process), signal.SIGKILL)
         yield
 
     def executor_frozen(self) -> Fault:
-        yield from self._frozen(self._process(executor_process))
+        yield from self._freeze(self._pick_process(executor_process))
 
     def member_and_data_lost(self) -> Fault:
         self.cluster.settle()
-        self.cluster.witness.destroy(self.cluster.voters(), [self._member()])
+        self.cluster.witness.destroy(self.cluster.voters(), [self._pick_member()])
         yield
 
     def majority_and_data_lost(self) -> Fault:
-        """Ends in a reseed."""
+        """Destroy a majority of the members with their data, and wait for the reseed."""
         self.cluster.settle()
         with self.cluster.replaced():
-            with self._majority() as (voters, names):
+            with self._pick_majority() as (voters, names):
                 self.cluster.witness.destroy(voters, names)
             yield
         self.cluster.settle()
 
     def all_data_lost(self) -> Fault:
-        """The operator restores the latest backup."""
+        """Destroy all members with their data, and restore the latest backup."""
         cluster = self.cluster
         cluster.settle()
         cluster.back_up()
         cluster.wait(self.random.uniform(0.0, 5.0))
         with cluster.replaced():
-            cluster.witness.destroy(cluster.voters(), self._members())
+            cluster.witness.destroy(cluster.voters(), self._shuffled_members())
             cluster.until("lost")
             cluster.order("restore")
             yield
         cluster.settle()
 
     def byte_flipped(self) -> Fault:
-        """One byte of a value changes in a member's database, and a backup is taken at once."""
+        """Change one byte in a member's database, and take a backup at once.
+
+        The scheduler must remove only that member, and keep its data.
+        """
         cluster = self.cluster
         cluster.settle()
-        others = set(cluster.voters()) - {name := self._member()}
+        others = set(cluster.voters()) - {name := self._pick_member()}
         key, right = f"{corruption.FLIPPED}{name}", corruption.right_value(name) + _PADDING
         cluster.wait_for(lambda: cluster.ask(partial(put, key, right)), "etcd takes a write")
         cluster.wait(2.0)
@@ -250,8 +256,10 @@ class Faults:
         cluster.order("release", name)
 
     def _flip(self, name: str, key: str, database: Path) -> bool:
-        """Whether the member has the wrong value now.  If etcd was about to rewrite the page, the
-        right one returns."""
+        """Flip the byte, and return whether the member now has the wrong value.
+
+        The right value comes back if etcd was about to rewrite the page.
+        """
         cluster = self.cluster
         pid = etcd_process(cluster.here.folder, name)
         _signal(pid, signal.SIGSTOP)
@@ -263,26 +271,26 @@ class Faults:
         return served is None or served.startswith(corruption.wrong_value(name))
 
     @contextmanager
-    def _majority(self) -> Iterator[tuple[dict[str, str], list[str]]]:
-        """The voters, and a majority of them to take.
+    def _pick_majority(self) -> Iterator[tuple[dict[str, str], list[str]]]:
+        """Yield the voters, and the names of a random majority for the fault to hit.
 
         Some of the others may have fallen behind, and a backup may be newer than they are.  The
         copies then differ, and it matters which one the scheduler chooses.
         """
-        cluster, names = self.cluster, self._members()
+        cluster, names = self.cluster, self._shuffled_members()
         voters, quorum = cluster.voters(), len(names) // 2 + 1
         behind = names[quorum:][: self.random.randint(0, len(names) - quorum)]
-        self._tell(" ".join(names[:quorum]))
+        self._print_detail(" ".join(names[:quorum]))
         executors = [executor_process(cluster.here.folder, name) for name in behind]
         for name, executor in zip(behind, executors, strict=True):
-            self._tell(f"{name} is behind")
+            self._print_detail(f"{name} is behind")
             # A frozen executor cannot restart its etcd.
             _signal(executor, signal.SIGSTOP)
             _signal(etcd_process(cluster.here.folder, name), signal.SIGKILL)
         if behind:
             cluster.wait(self.random.uniform(3.0, 5.0))
             if self.random.random() < 0.5:
-                self._tell("a backup is newer")
+                self._print_detail("a backup is newer")
                 cluster.back_up()
         yield voters, names[:quorum]
         for executor in executors:
@@ -291,20 +299,20 @@ class Faults:
     # Gray failures
 
     def follower_disk_hangs(self) -> Fault:
-        """The disk hangs until the scheduler has removed the member."""
+        """Block a follower's disk until the scheduler has removed the member."""
         cluster = self.cluster
-        name, pid = self._voter(leader=False)
+        name, pid = self._pick_voter(leader=False)
         with self._keeps_members(but=name), hung_disk(pid):
             yield
             cluster.wait_for(lambda: name not in cluster.voters(), f"{name} is removed")
 
     def follower_starved(self) -> Fault:
-        """The follower is starved until it is reported as slow.
+        """Starve a follower until it is reported as slow.
 
         On a busy machine it may miss every probe instead, and is then replaced as a silent member.
         """
         cluster = self.cluster
-        name, pid = self._voter(leader=False)
+        name, pid = self._pick_voter(leader=False)
 
         def is_handled() -> bool:
             return self._is_reported(name) or name not in cluster.voters()
@@ -320,13 +328,14 @@ class Faults:
         yield from self._slow_leader(slow_disk)
 
     def all_disks_slow(self) -> Fault:
-        """This outlasts -member-timeout, and with the slowest disks also -reseed-timeout."""
+        """Slow all disks beyond -member-timeout, and at the longest delay beyond
+        -reseed-timeout."""
         cluster = self.cluster
         cluster.settle()
         fsync_seconds, seconds = self.random.choice(
-            ((1.5, LONGEST), (5.0, LONGEST), (20.0, RESEED_TIMEOUT + 30.0))
+            ((1.5, MAX_SECONDS), (5.0, MAX_SECONDS), (20.0, RESEED_TIMEOUT + 30.0))
         )
-        self._tell(f"{fsync_seconds:g} s per fsync, {seconds:.0f} s")
+        self._print_detail(f"{fsync_seconds:g} s per fsync, {seconds:.0f} s")
         with self._keeps_members(), ExitStack() as disks:
             for name in cluster.voters():
                 pid = etcd_process(cluster.here.folder, name)
@@ -337,11 +346,11 @@ class Faults:
     def _slow_leader(self, slow_down: Callable[[int], AbstractContextManager[None]]) -> Fault:
         """Keep the leader slow until another member leads.
 
-        The scheduler limits its transfers, so after LONGEST seconds a finding is enough.
+        The scheduler limits its transfers, so after MAX_SECONDS a finding is enough.
         """
         cluster = self.cluster
-        name, pid = self._voter(leader=True)
-        deadline = time.monotonic() + LONGEST
+        name, pid = self._pick_voter(leader=True)
+        deadline = time.monotonic() + MAX_SECONDS
 
         def is_handled() -> bool:
             overdue = time.monotonic() > deadline
@@ -355,12 +364,12 @@ class Faults:
         findings = self.cluster.said().get("findings", ())
         return any(f["member"] == name and f["name"] in _SLOW_FINDINGS for f in findings)
 
-    def _voter(self, *, leader: bool) -> tuple[str, int]:
+    def _pick_voter(self, *, leader: bool) -> tuple[str, int]:
         """Wait for a healthy cluster.  Return the name and pid of its leader, or of a follower."""
         self.cluster.settle()
         leader_name = self.cluster.leader()
-        name = next(name for name in self._members() if (name == leader_name) == leader)
-        self._tell(name)
+        name = next(name for name in self._shuffled_members() if (name == leader_name) == leader)
+        self._print_detail(name)
         return name, etcd_process(self.cluster.here.folder, name)
 
     @contextmanager
@@ -380,15 +389,15 @@ class Faults:
     # Mesos, ZooKeeper and schedulers
 
     def agent_killed(self) -> Fault:
-        host = self._host()
+        host = self._pick_host()
         host.agent.kill()
-        yield from self._lasting()
+        yield from self._last_random_time()
         host.start()
 
     def agent_frozen(self) -> Fault:
-        host = self._host()
+        host = self._pick_host()
         host.agent.pause()
-        yield from self._lasting()
+        yield from self._last_random_time()
         host.agent.resume()
 
     def master_fails_over(self) -> Fault:
@@ -398,28 +407,28 @@ class Faults:
     def master_frozen(self) -> Fault:
         master = self.cluster.machines.mesos.master
         master.pause()
-        yield from self._lasting()
+        yield from self._last_random_time()
         master.resume()
 
     def zookeeper_killed(self) -> Fault:
         self.cluster.zookeeper.servers[0].kill()
-        yield from self._lasting()
+        yield from self._last_random_time()
         self.cluster.zookeeper.start()
 
     def zookeeper_frozen(self) -> Fault:
         server = self.cluster.zookeeper.servers[0]
         server.pause()
-        yield from self._lasting()
+        yield from self._last_random_time()
         server.resume()
 
     def schedulers_killed(self) -> Fault:
-        """One or both."""
-        for one in self.random.sample(self.cluster.schedulers, self.random.choice((1, 2))):
-            one.kill()
+        """Kill one scheduler or both."""
+        for scheduler in self.random.sample(self.cluster.schedulers, self.random.choice((1, 2))):
+            scheduler.kill()
         yield
 
     def scheduler_frozen(self) -> Fault:
-        yield from self._frozen(self.random.choice(self.cluster.schedulers).daemon.process.pid)
+        yield from self._freeze(self.random.choice(self.cluster.schedulers).daemon.process.pid)
 
     def record_lost(self) -> Fault:
         self.cluster.settle()
@@ -430,11 +439,11 @@ class Faults:
         self._recover_record(size)
 
     def record_rolled_back(self) -> Fault:
-        """ZooKeeper is restored from a backup that is older than one of the members."""
+        """Roll ZooKeeper back to a record that is older than one of the members."""
         cluster = self.cluster
         cluster.settle()
         cluster.old_records.append(record.copy(cluster.zookeeper))
-        cluster.order("replace", self._member())
+        cluster.order("replace", self._pick_member())
         cluster.settle()
         size = len(cluster.members)
         cluster.kill_schedulers()
@@ -443,7 +452,7 @@ class Faults:
         self._recover_record(size)
 
     def _recover_record(self, size: int) -> None:
-        """Supervisors restart the schedulers, then the operator follows docs/guide/runbooks.md."""
+        """Restart the schedulers, and rebuild the record as docs/guide/runbooks.md describes."""
         cluster = self.cluster
         cluster.start_schedulers()
         cluster.wait_for(
@@ -456,75 +465,84 @@ class Faults:
     # Hosts
 
     def host_cut_off(self) -> Fault:
-        """One way or both, from all others or from other hosts alone."""
-        host, machines = self._host(), self.cluster.machines
+        """Drop a host's packets in one or both directions.
+
+        It loses the other hosts, and half of the time also the master, schedulers and clients.
+        """
+        host, machines = self._pick_host(), self.cluster.machines
         hears, speaks = self.random.choice(((False, False), (True, False), (False, True)))
-        others = [one.address for one in machines.hosts if one is not host]
+        others = [other.address for other in machines.hosts if other is not host]
         if self.random.random() < 0.5:
             others.append(machines.master.partition(":")[0])
-            self._tell("from all")
-        self._tell({(True, False): "hears", (False, True): "speaks"}.get((hears, speaks), "mute"))
+            self._print_detail("from all")
+        self._print_detail(
+            {(True, False): "hears", (False, True): "speaks"}.get((hears, speaks), "mute")
+        )
         network.cut(host.address, others, hears=hears, speaks=speaks)
         with self.cluster.witness.outage(host):
-            yield from self._lasting()
+            yield from self._last_random_time()
         network.mend(host.address)
 
     def disk_full(self) -> Fault:
-        host = self._host()
+        host = self._pick_host()
         host.fill()
-        yield from self._lasting()
+        yield from self._last_random_time()
         host.free()
 
     # Power
 
     def power_cut(self) -> Fault:
-        """Everything stops at once, and returns at once."""
+        """Switch all machines off, and later start them all together."""
         starts = self._everything_off()
-        yield from self._lasting()
+        yield from self._last_random_time()
         for start in starts:
             start()
 
     def power_returns_in_turn(self) -> Fault:
-        """Everything stops at once, and returns in random order."""
+        """Switch all machines off, and start them in random order."""
         starts = self._everything_off()
         yield
-        self._in_turn(starts, self.random.uniform(USUAL, LONGEST))
+        self._start_in_turn(starts, self.random.uniform(USUAL_SECONDS, MAX_SECONDS))
 
     def majority_loses_power(self) -> Fault:
-        """The hosts return in random order, before the reseed timeout."""
+        """Switch a majority's hosts off, and start them in random order before a reseed is due."""
         self.cluster.settle()
         starts = self._majority_off()
-        yield from self._lasting()
-        self._in_turn(starts, USUAL)
+        yield from self._last_random_time()
+        self._start_in_turn(starts, USUAL_SECONDS)
 
     def majority_stays_off(self) -> Fault:
-        """The hosts return with their data after the reseed: the new cluster may need them."""
+        """Keep a majority's hosts off until after the reseed.
+
+        They then return with their data, because the new cluster may need the hosts.
+        """
         self.cluster.settle()
         with self.cluster.replaced():
             starts = self._majority_off()
             yield
-        self._in_turn(starts, USUAL)
+        self._start_in_turn(starts, USUAL_SECONDS)
         self.cluster.settle()
 
     def _everything_off(self) -> list[Callable[[], None]]:
-        """Returns the functions that switch each machine on again."""
+        """Switch all machines off, and return the functions that start them again."""
         cluster, mesos = self.cluster, self.cluster.machines.mesos
         cluster.settle()
-        starts = self._off(cluster.machines.hosts)
+        starts = self._switch_off(cluster.machines.hosts)
         cluster.kill_schedulers()
         mesos.master.kill()
         cluster.zookeeper.servers[0].kill()
         return [cluster.zookeeper.start, mesos.restart_master, *starts, cluster.start_schedulers]
 
     def _majority_off(self) -> list[Callable[[], None]]:
-        with self._majority() as (voters, names):
+        with self._pick_majority() as (voters, names):
             addresses = {voters[name] for name in names}
-            hosts = [one for one in self.cluster.machines.hosts if one.address in addresses]
-            starts = self._off(hosts)
+            hosts = [host for host in self.cluster.machines.hosts if host.address in addresses]
+            starts = self._switch_off(hosts)
             self.cluster.witness.survey(voters)
         return starts
 
-    def _off(self, hosts: Sequence[Host]) -> list[Callable[[], None]]:
+    def _switch_off(self, hosts: Sequence[Host]) -> list[Callable[[], None]]:
+        """Switch `hosts` off.  Return a function for each that boots it and ends its outage."""
         outages = [ExitStack() for _ in hosts]
         for host, outage in zip(hosts, outages, strict=True):
             outage.enter_context(self.cluster.witness.outage(host))
@@ -532,8 +550,9 @@ class Faults:
         self.cluster.machines.switch_off(hosts)
         return [outage.close for outage in outages]
 
-    def _in_turn(self, starts: Sequence[Callable[[], None]], seconds: float) -> None:
-        self._tell(f"back within {seconds:.0f} s")
+    def _start_in_turn(self, starts: Sequence[Callable[[], None]], seconds: float) -> None:
+        """Call `starts` in random order, at random moments within `seconds`."""
+        self._print_detail(f"back within {seconds:.0f} s")
         began = time.monotonic()
         moments = sorted(self.random.uniform(0.0, seconds) for _ in starts)
         for start, moment in zip(self.random.sample(starts, len(starts)), moments, strict=True):
@@ -549,22 +568,22 @@ class Faults:
 
     def member_replaced(self) -> Fault:
         self.cluster.settle()
-        self.cluster.order("replace", self._member())
+        self.cluster.order("replace", self._pick_member())
         yield
 
     def member_restarted(self) -> Fault:
         self.cluster.settle()
-        self.cluster.order("restart", self._member())
+        self.cluster.order("restart", self._pick_member())
         yield
 
     def cluster_resized(self) -> Fault:
-        """Three become five, and five three."""
+        """Resize the cluster from three members to five, or from five to three."""
         self.cluster.settle()
         self.cluster.order("resize", str(8 - len(self.cluster.members)))
         yield
 
     def cluster_rolled_out(self) -> Fault:
-        """To a newer etcd, or to another option."""
+        """Roll out the newest etcd, or a new option if the cluster already runs that version."""
         self.cluster.settle()
         cluster = self.cluster
         if cluster.version != NEWEST:
@@ -578,7 +597,7 @@ class Faults:
         yield
 
     def cluster_rolled_back(self) -> Fault:
-        """The operator restores a backup over the running cluster."""
+        """Restore a backup over the running cluster."""
         cluster = self.cluster
         cluster.settle()
         if cluster.newest_since > time.monotonic() or cluster.needs_rollout:
@@ -595,25 +614,25 @@ class Faults:
         cluster.settle()
 
     def scheduler_paused(self) -> Fault:
-        """An executor dies during the pause, and the scheduler must launch nothing."""
+        """Kill an executor while the scheduler is paused, and check that nothing is launched."""
         cluster = self.cluster
         cluster.settle()
         cluster.order("pause", "-wait")
         before = cluster.machines.sandboxes()
         assert before
-        _signal(self._process(executor_process), signal.SIGKILL)
-        yield from self._lasting()
+        _signal(self._pick_process(executor_process), signal.SIGKILL)
+        yield from self._last_random_time()
         if launched := cluster.machines.sandboxes() - before:
             cluster.violations.append(f"a paused scheduler launched a task in {min(launched)}")
         cluster.wait_for(lambda: cluster.said().get("members"), "a scheduler acts")
         cluster.order("resume")
 
     def host_drained(self) -> Fault:
-        """By Mesos, for maintenance."""
+        """Have Mesos drain a member's agent for maintenance, and then reactivate it."""
         cluster, master = self.cluster, self.cluster.machines.master
         cluster.settle()
-        name = self._member()
-        agent = next(one["slaveID"] for one in cluster.members if one["name"] == name)
+        name = self._pick_member()
+        agent = next(member["slaveID"] for member in cluster.members if member["name"] == name)
         drain(master, agent)
         yield
         cluster.wait_for(lambda: agent in drained(master), f"{name} leaves its host")

@@ -1,7 +1,7 @@
-"""The machines of a run: a Mesos master, and agents on hosts that can be cut off and filled up.
+"""The machines of a chaos run: a Mesos master, and hosts with one agent each.
 
-Where a run is `apart`, each agent has a network namespace with an address of its own on one bridge,
-and a small disk.  Everything it starts is in there, too.  Otherwise agents have loopback addresses.
+With `apart`, each agent has a small disk, and its own network namespace and address on a bridge.
+Its tasks run in that namespace too.  Otherwise the agents have loopback addresses.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from tests.chaos.apart import disk
 from tests.support.free_ports import block_of_ports, free_port
 from tests.support.real_mesos import LIBRARY
 
-_DISK = "1g"
-_MASTER = {
+_DISK_SIZE = "1g"
+_MASTER_FLAGS = {
     "allocation_interval": "300ms",
     "registry": "replicated_log",
-    # Mesos gives up an agent that it does not hear for ten seconds.
+    # Mesos marks an agent as unreachable after ten seconds of silence.
     "agent_ping_timeout": "1secs",
     "max_agent_ping_timeouts": "10",
 }
-_AGENT = {
+_AGENT_FLAGS = {
     "registration_backoff_factor": "100ms",
-    # What members left behind is removed before the small disk is full of it.
+    # Old sandboxes are deleted before they fill the small disk.
     "gc_delay": "5mins",
     "disk_watch_interval": "5secs",
 }
@@ -52,18 +52,18 @@ class Host:
         self.filler = self.agent.folder / "filler"
 
     def start(self) -> None:
-        """Its agent; returns when it answers."""
+        """Start the agent, and wait until it answers."""
         with network.inside(self.address) if self.apart else nullcontext():
             self.agent.start()
 
     def boot(self) -> None:
-        """After a power cut.  The agent recognizes a reboot by the boot id that it has saved."""
+        """Start the agent as after a reboot, which it recognizes by the boot ID that it saved."""
         [saved] = self.agent.folder.glob("agents/*/work/meta/boot_id")
         saved.write_text("an earlier boot")
         self.start()
 
     def fill(self) -> None:
-        """Its disk, to the last byte."""
+        """Fill the host's disk to the last byte."""
         with self.filler.open("ab", buffering=0) as file:
             for size in (1 << 20, 1 << 12, 1):
                 try:
@@ -74,6 +74,7 @@ class Host:
                         raise
 
     def free(self) -> None:
+        """Free the disk space that `fill` took."""
         self.filler.unlink()
 
 
@@ -90,21 +91,21 @@ class Machines:
         return self.mesos.master.address
 
     def switch_off(self, hosts: Sequence[Host]) -> None:
-        """Kills these agents, and everything that they started."""
+        """Kill the agents of `hosts`, and everything that they started."""
         for host in hosts:
             host.agent.kill()
         process_tree.kill(set(), marks=tuple(f"{host.agent.folder}{os.sep}" for host in hosts))
 
     def sandboxes(self) -> set[Path]:
-        """One for each launch of an executor, until Mesos deletes it."""
+        """Return the sandbox of every executor launch, unless Mesos has deleted it."""
         runs = "agents/*/work/slaves/*/frameworks/*/executors/*/runs/*-*"
         return {path for host in self.hosts for path in host.agent.folder.glob(runs)}
 
     def tend(self) -> None:
-        """Start agents again that ended by themselves, as their supervisors would."""
+        """Restart the agents that exited by themselves, as their supervisors would."""
         for host in self.hosts:
             if host.agent.process is not None and not host.agent.running:
-                # With a full disk it ends again.
+                # With a full disk, the agent exits again.
                 with suppress(OSError):
                     host.start()
 
@@ -113,24 +114,24 @@ class Machines:
 def machines(
     folder: Path, count: int, *, apart: bool, small_disks: bool = True
 ) -> Iterator[Machines]:
-    """Running when they are handed out."""
-    with ExitStack() as closing:
-        first = closing.enter_context(block_of_ports())
+    """Run a Mesos master and `count` agents during the block."""
+    with ExitStack() as stack:
+        first_port = stack.enter_context(block_of_ports())
         if apart:
             network.create_bridge()
-        ours = network.OWN_ADDRESS if apart else "127.0.0.1"
-        mesos = ApacheMesos(LIBRARY, folder / "run", f"{ours}:{free_port()}", _MASTER)
-        closing.callback(mesos.stop)
+        master_host = network.OWN_ADDRESS if apart else "127.0.0.1"
+        mesos = ApacheMesos(LIBRARY, folder / "run", f"{master_host}:{free_port()}", _MASTER_FLAGS)
+        stack.callback(mesos.stop)
         mesos.start()
-        made = Machines(mesos, [], apart)
+        running = Machines(mesos, [], apart)
         for n in range(count):
             address = network.add_host(n) if apart else f"127.0.0.{11 + n}"
-            ports = f"[{first + 100 * n}-{first + 100 * n + 99}]"
-            flags = _AGENT | {"resources": f"cpus:4;mem:4096;disk:8192;ports:{ports}"}
+            ports = f"[{first_port + 100 * n}-{first_port + 100 * n + 99}]"
+            flags = _AGENT_FLAGS | {"resources": f"cpus:4;mem:4096;disk:8192;ports:{ports}"}
             agent = mesos.add_agent(f"{address}:{free_port()}", flags)
-            made.hosts.append(Host(f"host{n + 1}", address, agent, apart))
+            running.hosts.append(Host(f"host{n + 1}", address, agent, apart))
             if apart and small_disks:
                 agent.folder.mkdir(parents=True)
-                closing.enter_context(disk(agent.folder, _DISK))
-            made.hosts[-1].start()
-        yield made
+                stack.enter_context(disk(agent.folder, _DISK_SIZE))
+            running.hosts[-1].start()
+        yield running

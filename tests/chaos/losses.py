@@ -27,13 +27,13 @@ class Copy:
 
     path: str
     host: str
-    """Empty for a backup, which is always reachable."""
+    """The address of the copy's host.  It is empty for a backup, which is always reachable."""
     values: frozenset[str] = field(repr=False)
 
 
 @frozen
 class Survey:
-    """What was left when a fault destroyed data or switched hosts off."""
+    """The copies that remained when a fault destroyed data or switched hosts off."""
 
     at: float
     voters: Mapping[str, str]
@@ -62,7 +62,7 @@ class Rollback:
 
 @frozen
 class Succession:
-    """One cluster took the place of another, as the clients saw it."""
+    """The replacement of one cluster by another, as the clients saw it."""
 
     cluster: int
     """The id of the new cluster."""
@@ -86,13 +86,13 @@ class Succession:
         )
 
     def newest_in(self, copy: Copy) -> int:
-        """A copy holds every write up to its newest one, though some may be compacted."""
+        """Return the newest revision in `copy`.  It holds all earlier ones, perhaps compacted."""
         return max((self.revisions.get(value, 0) for value in copy.values), default=0)
 
 
 @define(eq=False)
 class Truth:
-    """What the driver did to the data during a run."""
+    """The data losses, outages and rollbacks that the driver caused during a run."""
 
     reseed_timeout: float
     surveys: list[Survey] = field(factory=list)
@@ -100,7 +100,7 @@ class Truth:
     rollbacks: list[Rollback] = field(factory=list)
 
     def violations(self, succession: Succession) -> Iterator[str]:
-        """One line for each rule that the succession breaks."""
+        """Yield a line if the faults do not justify the new cluster, or the writes it lacks."""
         new, missing = f"cluster {succession.cluster:x}", succession.missing
         causes = list(self._causes(succession))
         if not causes:
@@ -113,27 +113,30 @@ class Truth:
             max(((succession.newest_in(copy), copy.path) for copy in copies), default=(0, ""))
             for copies in causes
         ]
+        # With several causes, use the one that justifies the greatest loss.
         revision, path = min(newest)
-        if lost := [one for one in missing if one <= revision]:
+        if lost := [number for number in missing if number <= revision]:
             yield (
                 f"{new} lacks {len(lost)} acknowledged writes, revisions {min(lost)} to "
                 f"{max(lost)}, which {path} held"
             )
 
     def _causes(self, succession: Succession) -> Iterator[Sequence[Copy]]:
-        """For each event that justifies the new cluster, the copies that it could start from."""
+        """Yield, for each event that justifies the new cluster, the copies it could start from."""
         for rollback in self.rollbacks:
             if succession.old_since < rollback.at < succession.new_since:
                 yield [rollback.backup]
-        away = {
-            one.host
-            for one in self.outages
-            if one.ended > succession.last_write
-            and min(one.ended, succession.new_since) - one.begun >= self.reseed_timeout
+        unreachable = {
+            outage.host
+            for outage in self.outages
+            if outage.ended > succession.last_write
+            and min(outage.ended, succession.new_since) - outage.begun >= self.reseed_timeout
         }
         for survey in self.surveys:
             voters = survey.voters
-            taken = [name for name in voters if name in survey.destroyed or voters[name] in away]
+            taken = [
+                name for name in voters if name in survey.destroyed or voters[name] in unreachable
+            ]
             quorum_left = len(voters) - len(taken) > len(voters) // 2
             if succession.last_write < survey.at < succession.new_since and not quorum_left:
-                yield [copy for copy in survey.left if copy.host not in away]
+                yield [copy for copy in survey.left if copy.host not in unreachable]

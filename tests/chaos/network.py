@@ -47,7 +47,10 @@ def add_host(number: int) -> str:
 
 
 def cut(host: str, others: Iterable[str], *, hears: bool = False, speaks: bool = False) -> None:
-    """Drop the packets between `host` and `others`.  `hears` or `speaks` spares one direction."""
+    """Drop the packets between `host` and `others`.
+
+    `hears` spares the host's incoming packets, and `speaks` its outgoing ones.
+    """
     addresses = ", ".join(others)
     rules = [] if hears else [f"add rule inet cut input ip saddr {{ {addresses} }} drop"]
     rules += [] if speaks else [f"add rule inet cut output ip daddr {{ {addresses} }} drop"]
@@ -59,6 +62,7 @@ def cut(host: str, others: Iterable[str], *, hears: bool = False, speaks: bool =
 
 
 def mend(host: str) -> None:
+    """Undo `cut`."""
     _nft(host, "delete table inet cut")
 
 

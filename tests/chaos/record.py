@@ -31,7 +31,7 @@ def delete(servers: ZooKeeperServers) -> None:
 
 @contextmanager
 def _connected(servers: ZooKeeperServers) -> Iterator[KazooClient]:
-    client = KazooClient(hosts=",".join(one.address for one in servers.servers))
+    client = KazooClient(hosts=",".join(server.address for server in servers.servers))
     try:
         client.start(timeout=LIMIT)
         yield client

@@ -1,4 +1,4 @@
-"""The checker finds what it is there to find."""
+"""The checker accepts correct histories, and reports each kind of planted error."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ READ = Answer(False, "k0", "6", 8.0, 8.1, 1, 7)
 
 
 def found(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=()):
+    """Return the violations in the history of a single cluster, as one string."""
     named = {f"etcd-{number}": log for number, log in enumerate(logs, 1)}
     watches = [(1, watch) for watch in watches]
     history = History(1, named)
@@ -37,7 +38,7 @@ def found(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=
     return " ".join((*violations([history], answers, watches, Truth(100)), *early))
 
 
-def test_an_honest_etcd_passes():
+def test_a_correct_history_has_no_violations():
     unknown = (Answer(True, "k0", "never", 2.0), Answer(True, "k1", "7", 2.0))
     before_any = Answer(False, "k0", "", 1.0, 1.1, 1, 1)
     assert found(answers=(*WRITES[:-1], READ, before_any, *unknown)) == ""
@@ -70,7 +71,7 @@ def test_an_honest_etcd_passes():
         "out of order",
     ],
 )
-def test_a_broken_promise_is_found(broken, said):
+def test_each_planted_inconsistency_is_reported(broken, said):
     assert said in found(**broken)
 
 
@@ -85,7 +86,7 @@ def test_a_compaction_hides_no_lost_write(left, sound):
     assert any(violations([history], WRITES, [(1, LOG)], Truth(100))) is not sound
 
 
-# A lease of 5 s: its key is written at revision 8 and deleted at 9, of which READ_LATER tells.
+# A lease of 5 s: its key is written at revision 8, and deleted at 9, which READ_LATER sees.
 
 LEASED = [Change(8, "leased-1", "x"), Change(9, "leased-1", "")]
 READ_LATER = Answer(False, "k0", "6", 20.0, 20.1, 1, 9)
@@ -100,7 +101,7 @@ READ_LATER = Answer(False, "k0", "6", 20.0, 20.1, 1, 9)
     ],
     ids=["in time", "early", "never"],
 )
-def test_leases_end_neither_early_nor_never(log, kept, said):
+def test_a_lease_that_expires_early_or_never_is_a_violation(log, kept, said):
     answers = (*WRITES, READ_LATER)
     told = found(([*LOG, *log],), answers, leases=[Lease(1, "leased-1", 5, kept)])
     assert (said in told) if said else told == ""
@@ -134,6 +135,7 @@ MAJORITY_OFF = fault("", copy("a", 7), copy("b", 7), copy("c", 5))
 
 
 def replaced(log=FORKED, surveys=(MAJORITY_LOST,), outages=(), rollbacks=(), answers=(), **more):
+    """Return the violations, as one string, when cluster 2 with `log` replaces cluster 1."""
     past = History(1, {"a watch": LOG[:-1]})
     present = History(2, {"etcd-4": log}, 1005 if log[-1].revision > 1000 else 0, **more)
     answers = (*WRITES, READ, written(log[-1], 2, begun=200.0), *answers)
@@ -215,7 +217,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_refuses_any_other_new_cluster(case):
+def test_an_unjustified_or_inconsistent_new_cluster_is_a_violation(case):
     history, said = REFUSED[case]
     assert said in replaced(**history)
 

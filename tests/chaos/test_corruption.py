@@ -1,4 +1,4 @@
-"""The driver finds each mistake in what is reported as corrupt, and in what is backed up."""
+"""The driver detects false and missing reports of corruption, and corrupt backups."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_a_run_without_comparisons_is_a_violation(tmp_path: Path) -> None:
     assert list(Corruption().violations([], tmp_path)) == ["the members' data was never compared"]
 
 
-def test_a_backup_with_the_wrong_value_is_a_violation_once_it_counts(tmp_path: Path) -> None:
+def test_a_corrupt_backup_is_a_violation_once_it_has_a_manifest(tmp_path: Path) -> None:
     snapshot, corruption = tmp_path / f"backup{SNAPSHOT_SUFFIX}", compared("etcd-1")
     snapshot.write_bytes(b"a" + right_value("etcd-1") + b"b")
     flip(snapshot, "etcd-1")

@@ -19,9 +19,8 @@ FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lo
 @real_mesos.needed
 @pytest.mark.real
 @pytest.mark.timeout(900)
-def test_a_minute_of_faults_breaks_no_promise():
-    """A network is cut, a disk full, a member lost and one restarted; an etcd is killed, and one
-    is frozen.  Few requests: they cost most of the time of the CPU."""
+def test_a_minute_of_faults_causes_no_violation():
+    """The clients send few requests, because requests take most of the CPU time."""
     command = [sys.executable, "-m", "tests.chaos.driver", "1", "3454", "10", "0.2", FAULTS]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -20,7 +20,7 @@ from tests.end_to_end.stand import etcd_process, executor_process
 
 @define(eq=False)
 class Witness:
-    """Has access to all disks of a run."""
+    """Reads and destroys data on the disks of a run, and logs each fault in `truth`."""
 
     folder: Path
     backups: Path
@@ -28,7 +28,7 @@ class Witness:
     truth: Truth
 
     def destroy(self, voters: Mapping[str, str], members: Sequence[str]) -> None:
-        """Kills these members at once, and deletes their data directories."""
+        """Kill `members` at the same moment, and delete their data directories."""
         executors = [executor_process(self.folder, name) for name in members]
         pids = [*executors, *(etcd_process(self.folder, name) for name in members)]
         # Frozen members commit nothing, and the scheduler does not yet learn that they are dead.
@@ -43,15 +43,17 @@ class Witness:
                 os.kill(pid, signal.SIGKILL)
 
     def survey(self, voters: Mapping[str, str], destroyed: Collection[str] = ()) -> None:
-        """Reads every copy.  Call it once the victims of a fault have stopped."""
+        """Log which values every copy holds.  Call this once a fault's victims have stopped."""
         at = time.monotonic()
         disks = {"": self.backups} | {host.address: host.agent.folder for host in self.hosts}
-        left = [_read(path, host) for host, disk in disks.items() for path in copies.below(disk)]
-        self.truth.surveys.append(Survey(at, voters, frozenset(destroyed), left))
+        remaining = [
+            _read(path, host) for host, disk in disks.items() for path in copies.below(disk)
+        ]
+        self.truth.surveys.append(Survey(at, voters, frozenset(destroyed), remaining))
 
     @contextmanager
     def outage(self, host: Host) -> Iterator[None]:
-        """The host is switched off or cut off during the block."""
+        """Log the duration of the block as an outage of `host`."""
         outages, number = self.truth.outages, len(self.truth.outages)
         outages.append(Outage(host.address, time.monotonic()))
         yield

@@ -12,7 +12,7 @@ from typing import Any
 
 
 def enums(node: Any, path: str = "") -> Iterator[tuple[str, list[str]]]:
-    """The path and the values of each enum.  Paths do not depend on the order of lists."""
+    """Yield the path and the values of each enum.  Paths do not depend on the order of lists."""
     if isinstance(node, list):
         for item in node:
             named = isinstance(item, dict) and "name" in item
@@ -27,6 +27,6 @@ def enums(node: Any, path: str = "") -> Iterator[tuple[str, list[str]]]:
 
 
 if __name__ == "__main__":
-    found = sorted(enums(json.load(sys.stdin)))
-    lines = [f"{json.dumps(path)}: {json.dumps(values)}" for path, values in found]
+    all_enums = sorted(enums(json.load(sys.stdin)))
+    lines = [f"{json.dumps(path)}: {json.dumps(values)}" for path, values in all_enums]
     print("{", ",\n".join(lines), "}", sep="\n")

@@ -1,6 +1,6 @@
-"""What a program can use of the package: modules, their names, and what these take and have.
+"""Describes the package's public API: modules, names, parameters and class members.
 
-Run on the source of a release, it prints what the tests beside it compare later versions with:
+Run on the source of a release, it prints the JSON that `test_surface.py` compares with:
 
     PYTHONPATH=RELEASE python tests/released/surface.py >tests/released/4a3379c.json
 """
@@ -18,40 +18,43 @@ from typing import Any
 
 import attrs
 
-LEFT_OUT = ("etcdmesos.cli", "etcdmesos.simulation", "etcdmesos.statecharts")
-"""Commands are used by their flags; of the simulation, what the docs name is used."""
+EXCLUDED_PACKAGES = ("etcdmesos.cli", "etcdmesos.simulation", "etcdmesos.statecharts")
+"""Packages that are not listed.
+
+The commands' API is their flags, and the simulation's is only what the docs name.
+"""
 DOCUMENTED = re.compile(
     r"etcdmesos\.(discovery|errors|version|backoff|chart\w*|draft|ports|runtime|step|statemachine\..*"
     r"|cluster\.(state\.)?(controller|events|commands|settings|record))"
 )
-"""Modules that pages of the docs tell people to use.  Of others, the path alone leads on."""
+"""The modules that the docs tell users to import.  Of other modules, only the path is recorded."""
 
 
 def modules() -> Iterator[str]:
-    """Every public module of the installed package."""
+    """Yield the name of every public module of the installed package."""
     package = importlib.import_module("etcdmesos")
-    for found in pkgutil.walk_packages(package.__path__, "etcdmesos."):
-        if not found.name.startswith(LEFT_OUT) and "._" not in found.name:
-            yield found.name
+    for module in pkgutil.walk_packages(package.__path__, "etcdmesos."):
+        if not module.name.startswith(EXCLUDED_PACKAGES) and "._" not in module.name:
+            yield module.name
 
 
 def surface_of(module: Any) -> dict[str, Any]:
-    """The public names that the module itself defines."""
+    """Describe each public name that the module itself defines."""
     surface = {}
     for name, value in vars(module).items():
         if name.startswith("_") or inspect.ismodule(value):
             continue
         if getattr(value, "__module__", module.__name__) != module.__name__:
-            continue  # defined elsewhere, and found there
-        if description := described(value):
+            continue  # listed with the module that defines it
+        if description := describe(value):
             surface[name] = description
         elif name.isupper() and re.search(rf"^{name}\b", inspect.getsource(module), re.MULTILINE):
-            surface[name] = {}  # a constant does not know where it comes from; the source does
+            surface[name] = {}  # only the source shows where a constant is defined
     return surface
 
 
 def simulation_surface() -> dict[str, dict[str, Any]]:
-    """The simulation's names that the release's docs list in a table or import in an example."""
+    """Describe the simulation's names that the docs list in a table or import in an example."""
     docs = Path(importlib.import_module("etcdmesos").__path__[0]).with_name("docs")
     text = "\n".join(page.read_text() for page in sorted(docs.rglob("*.md")))
     listed = r"^(?:from |\| `)(etcdmesos\.simulation\.[\w.]+)(?: import|` \|) ([\w`, ]+)"
@@ -59,19 +62,19 @@ def simulation_surface() -> dict[str, dict[str, Any]]:
     for module, names in re.findall(listed, text, re.MULTILINE):
         for name in re.findall(r"\w+", names):
             value = getattr(importlib.import_module(module), name)
-            surface.setdefault(module, {})[name] = described(value)
+            surface.setdefault(module, {})[name] = describe(value)
     return surface
 
 
-def described(value: Any) -> dict[str, Any]:
-    """The arguments and members of a class or a function.  Empty for other values."""
+def describe(value: Any) -> dict[str, Any]:
+    """Return the parameters and members of a class or function, or {} for other values."""
     if inspect.isclass(value):
-        return {"takes": takes(value), "has": has(value)}
+        return {"takes": takes(value), "has": public_members(value)}
     return {"takes": takes(value)} if inspect.isfunction(value) else {}
 
 
 def takes(value: Any) -> list[str]:
-    """The names of a callable's arguments; one that may be left out ends in `=`.
+    """Return the names of a callable's parameters.  An optional one ends in `=`.
 
     A positional-only argument is listed by its position, because no caller can use its name.
     """
@@ -93,25 +96,25 @@ def takes(value: Any) -> list[str]:
     ]
 
 
-def has(kind: type) -> dict[str, list[str] | None]:
-    """Public methods with what they take, and fields, properties and constants."""
-    found: dict[str, list[str] | None] = {}
+def public_members(kind: type) -> dict[str, list[str] | None]:
+    """Map a class's public methods to their parameters, and its other public members to None."""
+    members: dict[str, list[str] | None] = {}
     for name, value in vars(kind).items():
         if not name.startswith("_"):
             plain = value.__func__ if isinstance(value, classmethod | staticmethod) else value
-            found[name] = takes(plain) if inspect.isfunction(plain) else None
+            members[name] = takes(plain) if inspect.isfunction(plain) else None
     if attrs.has(kind):
-        found |= {field.name: None for field in attrs.fields(kind) if field.name[0] != "_"}
-    return found
+        members |= {field.name: None for field in attrs.fields(kind) if field.name[0] != "_"}
+    return members
 
 
 def main() -> None:
-    """A line a module, so that changes can be read."""
+    """Print the API as JSON, with one line per module to keep diffs readable."""
     surface = {
         name: surface_of(importlib.import_module(name)) if DOCUMENTED.fullmatch(name) else {}
         for name in sorted(modules())
     } | simulation_surface()
-    lines = [f"{json.dumps(name)}: {json.dumps(has)}" for name, has in surface.items()]
+    lines = [f"{json.dumps(name)}: {json.dumps(names)}" for name, names in surface.items()]
     print("{", ",\n".join(lines), "}", sep="\n")
 
 

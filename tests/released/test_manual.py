@@ -16,6 +16,6 @@ def test_every_released_page_and_section_is_found(release):
         assert [anchor for anchor in anchors if not section(f"{page}#{anchor}")] == []
 
 
-def test_a_section_can_move_apart_from_its_page():
+def test_sections_of_one_old_page_resolve_to_different_new_pages():
     assert section("etcd.md#options") == section("reference/etcd.md#options")
     assert section("etcd.md#users-and-roles") == section("guide/security.md#users-and-roles")

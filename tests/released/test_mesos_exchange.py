@@ -7,7 +7,7 @@ from tests.adapters.etcd.peers import answering, peer
 pytestmark = pytest.mark.filterwarnings("ignore:etcdmesos.adapters:DeprecationWarning")
 
 
-def test_an_exchange_ends_in_an_answer_or_says_whether_it_was_sent():
+def test_an_exchange_returns_an_answer_or_raises_answer_lost_or_not_sent():
     from etcdmesos.adapters.mesos.http import AnswerLost, Exchange, MasterAddress, NotSent, Request
 
     def run(url, sink=None, most=100):

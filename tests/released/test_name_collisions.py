@@ -21,7 +21,7 @@ KNOCKING = bell.controller.variant(
 
 
 @pytest.mark.parametrize("slots", [False, True])
-def test_a_model_has_its_own_command_queue(slots):
+def test_a_model_can_define_its_own_field_named_command_queue(slots):
     @frozen(kw_only=True, slots=slots)
     class Jobs(bell.Bell):
         on_record = ("command_queue",)

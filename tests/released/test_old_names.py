@@ -1,4 +1,4 @@
-"""An old name leads to the new one, says so, and gives the same object."""
+"""An old name resolves to the same object as the new name, with a deprecation warning."""
 
 import importlib
 import os
@@ -27,7 +27,7 @@ def old(module, name):
 @pytest.mark.parametrize(
     ("module", "name"), [(m, n) for m, names in released_names.NAMES.items() for n in names]
 )
-def test_every_renamed_name(module, name):
+def test_every_old_name_warns_and_resolves_to_the_new_object(module, name):
     home, _, new = released_names.NAMES[module][name].rpartition(":")
     with pytest.warns(DeprecationWarning, match=f"{module}.{name} was renamed to .*{new}"):
         found = old(module, name)
@@ -37,8 +37,8 @@ def test_every_renamed_name(module, name):
 @pytest.mark.parametrize(
     ("place", "name"), [(p, n) for p, names in released_names.UNUSED.items() for n in names]
 )
-def test_every_value_that_nothing_has(place, name):
-    """Programs compare with it."""
+def test_every_retired_enum_member_warns_and_keeps_its_value(place, name):
+    """Old programs still compare with these members."""
     module, _, kind = place.partition(":")
     values = old(module, kind)
     with pytest.warns(DeprecationWarning, match=f"{place}.{name} is no longer used"):
@@ -74,8 +74,8 @@ def test_a_copy_of_a_released_chart_loads():
         assert Controller(definition).chart.definition == Controller().chart.definition
 
 
-def test_every_moved_module():
-    """In a process of its own, as a module is imported once."""
+def test_every_old_module_path_warns_and_imports_the_new_module():
+    """This needs a new process, because a module is imported only once."""
     script = """
 import importlib, warnings
 from etcdmesos import old_names, released_names
@@ -90,7 +90,7 @@ for module in released_names.MODULES:
     subprocess.run([sys.executable, "-c", script], timeout=60, check=True)
 
 
-def test_methods_fields_and_arguments(monkeypatch):
+def test_old_field_and_argument_names_work_with_a_warning(monkeypatch):
     module = ModuleType("etcdmesos.some")
     source = """
 class Lift:
@@ -100,7 +100,7 @@ class Lift:
 def call(floor=1):
     return floor
 """
-    exec(source, vars(module))  # noqa: S102 - a module as small as can be
+    exec(source, vars(module))  # noqa: S102 - defines a minimal module
     monkeypatch.setattr(released_names, "MEMBERS", {"etcdmesos.some:Lift": {"level": "floor"}})
     arguments = {"etcdmesos.some:Lift": {"level": "floor"}, "etcdmesos.some:call": {"to": "floor"}}
     monkeypatch.setattr(released_names, "ARGUMENTS", arguments)
@@ -114,8 +114,7 @@ def call(floor=1):
         assert module.call(to=4) == 4
 
 
-def test_a_moved_package_takes_its_modules_along(tmp_path):
-    """Under the old name and the new one they are the same, not loaded twice."""
+def test_a_module_of_a_moved_package_is_the_same_object_under_both_paths(tmp_path):
     script = """
 import sys, warnings
 warnings.simplefilter("ignore")
@@ -144,8 +143,8 @@ react(None, None)
 
 
 @pytest.mark.parametrize(("script", "missing"), [(IMPORT, "transitions"), (CALLS, "nothing")])
-def test_tracebacks_have_nothing_of_it(script, missing, tmp_path):
-    """Neither when an import fails, nor when a chart or a step does."""
+def test_tracebacks_have_no_frames_of_the_old_names_layer(script, missing, tmp_path):
+    """The cases cover a failing import, chart and step."""
     (tmp_path / f"{missing}.py").write_text("raise ValueError('planted')")
     environment = {**os.environ, "PYTHONPATH": f"{tmp_path}:{ROOT}"}
     command = [sys.executable, "-c", script]

@@ -1,4 +1,4 @@
-"""A controller made as the docs of a release show it."""
+"""Controllers that follow the docs of earlier releases still work."""
 
 import enum
 import re
@@ -16,8 +16,8 @@ from tests.support import pages
 PAGE = Path(__file__).parent / "statemachine-87afa97.md"
 
 
-def test_a_controller_made_for_the_release_runs(tmp_path, monkeypatch):
-    """Its page runs as it stood, asserts included."""
+def test_the_documented_controller_of_87afa97_still_runs(tmp_path, monkeypatch):
+    """The page's code runs unchanged, including its assertions."""
     blocks = re.findall(r"^```(\w+)\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     monkeypatch.chdir(tmp_path)
     scope = {"__name__": "failover"}

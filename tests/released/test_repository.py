@@ -1,4 +1,4 @@
-"""A repository that 8a2d5d6 wrote still restores.  `write_repository.py` tells its story."""
+"""A repository that 8a2d5d6 wrote still restores.  `write_repository.py` generated it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,9 @@ def repository() -> BackupRepository:
 
 
 @pytest.mark.parametrize(("moment", "answer"), MOMENTS, ids=[str(at) for at, _ in MOMENTS])
-def test_each_moment_has_what_the_client_read(repository, moment, answer, tmp_path):
+def test_a_restore_to_each_moment_has_the_keys_that_the_client_read_then(
+    repository, moment, answer, tmp_path
+):
     request = Request(source=Source(at=moment), owner="successor")
     plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
     rebuild(repository, plan, tmp_path / "restored.db", seconds=60)

@@ -1,4 +1,4 @@
-"""A simulation with a fault and an oracle of one's own, as the docs of a release show them."""
+"""A simulation with a custom fault and oracle, as an earlier release documents them, still runs."""
 
 import subprocess
 import sys
@@ -42,5 +42,5 @@ assert settled
 
 
 def test_a_program_made_for_4a3379c_runs() -> None:
-    """In a process of its own, as faults and oracles are there for every world."""
+    """This needs a new process, because faults and oracles are registered globally."""
     subprocess.run([sys.executable, "-W", "ignore", "-c", PROGRAM], timeout=300, check=True)

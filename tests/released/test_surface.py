@@ -17,8 +17,8 @@ RELEASED = {
 
 
 @pytest.mark.parametrize(("module", "released"), RELEASED.values(), ids=RELEASED)
-def test_what_the_release_had_is_there(module, released):
-    """Every module is found, and in documented ones all names; calls are as they were."""
+def test_every_released_module_name_and_parameter_still_exists(module, released):
+    """Names and parameters are checked only in documented modules."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
         importlib.import_module("etcdmesos.chart")  # as programs that give old arguments do
@@ -37,7 +37,7 @@ def test_what_the_release_had_is_there(module, released):
 
 
 def has(value, member):
-    """Fields without a default are no attributes of their class."""
+    """Return whether a class has `member`.  A field without a default is not a class attribute."""
     return (
         hasattr(value, member)
         or member in getattr(value, "__annotations__", {})
@@ -46,16 +46,15 @@ def has(value, member):
 
 
 def lost(before, now):
-    """What could be given before and cannot now, and what must be given now."""
-    # Conditions and actions of a chart are called by it, with the one thing they take.
+    """Return the parameters that break old calls: removed ones, and new ones that are required."""
+    # A chart passes the only argument of a condition or action by position, so its name may change.
     before = ["context" if name == "draft" and name + "=" not in now else name for name in before]
     names, known = {name.rstrip("=") for name in before}, {name.rstrip("=") for name in now}
     needed = {name for name in now if not name.endswith("=")}
     return (names - known - {"self", "cls"}) | (needed - names - {"self", "cls"})
 
 
-def test_a_removed_name_is_noticed():
-    """The test above looks at what is really there."""
+def test_the_check_notices_removed_and_new_required_parameters():
     assert "Controller" in surface_of(importlib.import_module("etcdmesos.cluster.controller"))
     assert lost(["a", "b="], ["a"]) == {"b"}
     assert lost(["a"], ["a", "b"]) == {"b"}

@@ -32,7 +32,7 @@ def pip(programs, *arguments):
 
 @pytest.fixture
 def programs(tmp_path):
-    """The folder `bin` of an environment that has the release."""
+    """Install the release in a new virtual environment, and return its `bin` folder."""
     if subprocess.run(["git", "cat-file", "-e", RELEASE], cwd=ROOT).returncode != 0:
         pytest.skip(f"needs commit {RELEASE}: run `git fetch --unshallow`")
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "opt"], check=True)

@@ -1,4 +1,4 @@
-"""Has a release write a backup repository, for `test_repository.py`.
+"""Runs an earlier release to write the backup repository that `test_repository.py` reads.
 
     python -m tests.released.write_repository BUILT_CHECKOUT ETCD_FOLDER NEW_FOLDER
 
@@ -35,12 +35,12 @@ def running(*command: object) -> Iterator[None]:
 
 
 def output(*command: object) -> str:
-    done = subprocess.run(list(map(str, command)), stdout=subprocess.PIPE, text=True, check=True)
-    return done.stdout.strip()
+    result = subprocess.run(list(map(str, command)), stdout=subprocess.PIPE, text=True, check=True)
+    return result.stdout.strip()
 
 
 class Site:
-    """Runs one scheduler at a time."""
+    """Runs the release's programs, with one scheduler at a time, and records etcd's contents."""
 
     def __init__(self, checkout: Path, etcd: Path, work: Path) -> None:
         self.bin, self.etcd, self.work = checkout / "bin", etcd, work
@@ -76,19 +76,23 @@ class Site:
         return output(self.etcd / "etcdctl", f"--endpoints={self.ctl('endpoints')}", *arguments)
 
     def write(self, *arguments: str) -> int:
-        """Returns the revision.  The pauses keep each saved time well away from all writes."""
+        """Write with etcdctl, record all keys with the time, and return the revision.
+
+        The pauses keep each recorded time well away from all writes.
+        """
         self.etcdctl(*arguments)
         time.sleep(1)
-        answer = json.loads(self.etcdctl("get", "", "--prefix", "-w", "json"))
-        self.moments.append({"time": round(time.time(), 3), **answer})
+        response = json.loads(self.etcdctl("get", "", "--prefix", "-w", "json"))
+        self.moments.append({"time": round(time.time(), 3), **response})
         time.sleep(2)
-        return answer["header"]["revision"]
+        return response["header"]["revision"]
 
     def wait_for_logs(self, count: int) -> None:
         until(lambda: len(list(self.work.glob("store/shop/*.log"))) >= count, "a log")
 
 
-def play(site: Site) -> None:
+def write_timelines(site: Site) -> None:
+    """Write to a new cluster, again after a rollback, and again in a restored successor."""
     with site.scheduler("production"):
         site.wait_for_logs(1)
         site.write("put", "/orders/1", "new")
@@ -116,7 +120,7 @@ def main(checkout: Path, etcd: Path, folder: Path) -> None:
     with tempfile.TemporaryDirectory() as work:
         site = Site(checkout, etcd, Path(work))
         with block_of_ports() as first_port, site.mesos(first_port):
-            play(site)
+            write_timelines(site)
         shutil.copytree(site.work / "store", folder)
     (folder / "test-only.key").write_text(f"# Protects only this test data.\n{site.key.private}\n")
     lines = ",\n".join(map(json.dumps, site.moments))

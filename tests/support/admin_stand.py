@@ -1,4 +1,4 @@
-"""A scheduler's core and its admin interface, without a Mesos or an etcd: enough to be asked."""
+"""Runs a scheduler's core and its admin interface, without Mesos or etcd."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from tests.cluster import make
 TOKEN = "correct-horse-battery-staple"
 TOKENS = {"alice": TOKEN, "bob": "incorrect-horse-battery-staple"}
 HOLDER = "node-2, process 7, admin 127.0.0.1:1"
-"""Of whom a standby knows; nobody answers there."""
+"""The active scheduler that a standby reports.  Nothing listens at its address."""
 
 
 @define(eq=False)
 class Scheduler:
-    """Of cluster "c"; `address` is where it can be asked."""
+    """A running scheduler of cluster "c", with its admin interface at `address`."""
 
     runtime: Runtime[Model, Record]
     address: str
@@ -40,25 +40,28 @@ class Scheduler:
     def asked(
         self, method: str, path: str, body: str = "", headers: Mapping[str, str] | None = None
     ) -> tuple[int, str]:
-        """Status and body of the answer."""
+        """Send a request to the admin interface, and return the response's status and body."""
         with closing(http.client.HTTPConnection(self.address, timeout=60)) as connection:
             connection.request(method, path, body, dict(headers or {}))
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+            response = connection.getresponse()
+            return response.status, response.read().decode()
 
 
 @contextmanager
 def scheduler(
     *, tokens: Mapping[str, str] = TOKENS, standby: bool = False, holder: str = HOLDER
 ) -> Iterator[Scheduler]:
-    """One that has loaded its empty record, or stands by and knows for whom."""
+    """Run a scheduler, and yield it once it has loaded its empty record.
+
+    A `standby` is yielded once it knows that `holder` is active.
+    """
     ready = threading.Event()
 
     events = EventLog()
-    say = step_log(events)
+    log_step = step_log(events)
 
     def watch(event: Event, before: Model, step: Step[Model, Record]) -> None:
-        say(event, before, step)
+        log_step(event, before, step)
         if step.model.store.loaded or isinstance(event, LeaderSeen):
             ready.set()
 

@@ -20,17 +20,17 @@ class Key:
 
     @classmethod
     def new(cls) -> Key:
-        made = x25519.Identity.generate()
-        return cls(str(made.to_public()), str(made))
+        identity = x25519.Identity.generate()
+        return cls(str(identity.to_public()), str(identity))
 
     def saved(self, path: Path) -> Path:
-        """As age-keygen writes it."""
+        """Write the key to `path` in the format of age-keygen, and return `path`."""
         path.write_text(f"# created: today\n# public key: {self.public}\n{self.private}\n")
         path.chmod(0o600)
         return path
 
 
 def age(*arguments: object, given: bytes = b"") -> bytes:
-    """What the `age` program prints."""
+    """Run the `age` program with `given` as its input, and return its output."""
     command = ["age", *map(str, arguments)]
     return subprocess.run(command, input=given, capture_output=True, check=True).stdout

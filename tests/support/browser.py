@@ -31,7 +31,7 @@ ARGUMENTS = [
 
 
 class Browser:
-    """One window."""
+    """A WebDriver session with one window."""
 
     def __init__(self, port):
         self._port, self._session = port, ""
@@ -40,10 +40,10 @@ class Browser:
         # Chromium runs as root only without its sandbox.
         root = ["--no-sandbox"] if os.geteuid() == 0 else []
         options = {"binary": CHROMIUM, "args": [*ARGUMENTS, *root, f"--user-data-dir={profile}"]}
-        wanted = {"browserName": "chrome", "goog:chromeOptions": options}
-        wanted["goog:loggingPrefs"] = {"browser": "ALL"}
-        made = self._call("POST", "/session", {"capabilities": {"alwaysMatch": wanted}})
-        self._session = f"/session/{made['sessionId']}"
+        capabilities = {"browserName": "chrome", "goog:chromeOptions": options}
+        capabilities["goog:loggingPrefs"] = {"browser": "ALL"}
+        session = self._call("POST", "/session", {"capabilities": {"alwaysMatch": capabilities}})
+        self._session = f"/session/{session['sessionId']}"
 
     def close(self):
         self._call("DELETE", self._session)
@@ -59,9 +59,9 @@ class Browser:
         self._call("POST", f"{self._session}/url", {"url": url})
 
     def run(self, script, *arguments):
-        """What the JavaScript returns."""
-        told = {"script": script, "args": arguments}
-        return self._call("POST", f"{self._session}/execute/sync", told)
+        """Run the JavaScript, and return its result."""
+        body = {"script": script, "args": arguments}
+        return self._call("POST", f"{self._session}/execute/sync", body)
 
     def wait(self, condition, *arguments):
         """Wait until the JavaScript expression is true, and return its value."""
@@ -75,12 +75,14 @@ class Browser:
         """
         timeouts = {"script": int(LIMIT * 1000)}
         self._call("POST", f"{self._session}/timeouts", timeouts)
-        told = {"script": script % condition, "args": arguments}
-        return self._call("POST", f"{self._session}/execute/async", told)
+        body = {"script": script % condition, "args": arguments}
+        return self._call("POST", f"{self._session}/execute/async", body)
 
     def press(self, label):
-        """Press the button with that text, as soon as there is one that is enabled.  Those of a
-        closed dialog are left out: they keep their text, and would send its form again."""
+        """Wait for an enabled button with the text `label`, and press it.
+
+        Buttons of a closed dialog are ignored: they keep their text, and would send its form again.
+        """
         self.wait(
             """[...document.querySelectorAll("button:enabled")]
                 .filter(button => button.innerText === arguments[0])
@@ -115,7 +117,7 @@ class Browser:
             self.run("delete performance.now")
 
     def hover(self, selector, part=0.5):
-        """Move the mouse to that part of the element's width."""
+        """Move the mouse to the fraction `part` of the element's width."""
         self._mouse(self._move_to(selector, part))
 
     def click(self, selector, part=0.5):
@@ -139,9 +141,9 @@ class Browser:
         self._call("POST", f"{self._session}/actions", {"actions": [mouse]})
 
     def errors(self):
-        """The errors in the console since the last call."""
-        told = self._call("POST", f"{self._session}/se/log", {"type": "browser"})
-        return [entry["message"] for entry in told if entry["level"] == "SEVERE"]
+        """Return the errors in the console since the last call."""
+        entries = self._call("POST", f"{self._session}/se/log", {"type": "browser"})
+        return [entry["message"] for entry in entries if entry["level"] == "SEVERE"]
 
     def picture(self, path, *, whole=True):
         """Save the whole page, or only its visible part, as a PNG."""
@@ -149,29 +151,33 @@ class Browser:
         path.write_bytes(base64.b64decode(shot["data"]))
 
     def cdp(self, command, **parameters):
-        told = {"cmd": command, "params": parameters}
-        return self._call("POST", f"{self._session}/goog/cdp/execute", told)
+        body = {"cmd": command, "params": parameters}
+        return self._call("POST", f"{self._session}/goog/cdp/execute", body)
 
-    def _call(self, method, path, told=None):
-        with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=LIMIT)) as to:
-            to.request(method, path, None if told is None else json.dumps(told))
-            answer = json.load(to.getresponse())["value"]
-        if isinstance(answer, dict) and "error" in answer:
-            failure = TimedOut if "timeout" in answer["error"] else AssertionError
-            raise failure(f"{path}: {answer['message']}")
-        return answer
+    def _call(self, method, path, body=None):
+        with closing(
+            http.client.HTTPConnection("127.0.0.1", self._port, timeout=LIMIT)
+        ) as connection:
+            connection.request(method, path, None if body is None else json.dumps(body))
+            result = json.load(connection.getresponse())["value"]
+        if isinstance(result, dict) and "error" in result:
+            failure = TimedOut if "timeout" in result["error"] else AssertionError
+            raise failure(f"{path}: {result['message']}")
+        return result
 
 
 @contextmanager
 def browser(profile):
-    """A browser that stores its files in the folder `profile`."""
+    """Run a browser that stores its files in the folder `profile`."""
     process = subprocess.Popen([DRIVER, "--port=0"], stdout=subprocess.PIPE, text=True)
     try:
-        found = (re.search(r"started successfully on port (\d+)", line) for line in process.stdout)
-        made = Browser(int(next(match for match in found if match)[1]))
-        made.start(profile)
-        with closing(made):
-            yield made
+        matches = (
+            re.search(r"started successfully on port (\d+)", line) for line in process.stdout
+        )
+        window = Browser(int(next(match for match in matches if match)[1]))
+        window.start(profile)
+        with closing(window):
+            yield window
     finally:
         process.terminate()
         process.wait(LIMIT)

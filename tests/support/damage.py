@@ -11,11 +11,11 @@ def overwrite(database: Path, old: bytes, new: bytes) -> None:
     assert len(old) == len(new)
     until(lambda: old in database.read_bytes(), f"{old!r} is in {database}")
     with database.open("r+b") as file:
-        for found in re.finditer(re.escape(old), file.read()):
-            file.seek(found.start())
+        for match in re.finditer(re.escape(old), file.read()):
+            file.seek(match.start())
             file.write(new)
 
 
 def break_entry(database: Path, key: bytes) -> None:
-    """Make the entry of `key` unreadable: etcd serves on, and can never start on this data."""
+    """Make the entry of `key` unreadable.  etcd keeps serving, but cannot restart on this data."""
     overwrite(database, b"\x0a" + bytes([len(key)]) + key, b"\x07" + bytes([len(key)]) + key)

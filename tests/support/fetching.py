@@ -29,22 +29,27 @@ def _run(script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def fetched(script: str, *arguments: str, otherwise=missing_server) -> Path:
-    """The folder that this script of `packaging/` fills.  Each process tries it once.  If it
-    fails, `otherwise` is called with the reason."""
-    done = _run(script, *arguments)
-    if done.returncode or not done.stdout:
-        otherwise((done.stderr.splitlines() or [f"{script} failed"])[-1])
-    return Path(done.stdout.strip())
+    """Run a download script of `packaging/`, once per process, and return the folder it filled.
+
+    If the script fails, call `otherwise` with the reason.
+    """
+    result = _run(script, *arguments)
+    if result.returncode or not result.stdout:
+        otherwise((result.stderr.splitlines() or [f"{script} failed"])[-1])
+    return Path(result.stdout.strip())
 
 
 def server_folder(name: str) -> Path:
-    """The folder of ZooKeeper, Swift or promtool.  ETCD_MESOS_TEST_<NAME> can name another one."""
-    given = os.environ.get(f"ETCD_MESOS_TEST_{name.upper()}")
-    return Path(given) if given else fetched("fetch_for_tests.py", name)
+    """Return the folder of ZooKeeper, Swift or promtool.  ETCD_MESOS_TEST_<NAME> overrides it."""
+    override = os.environ.get(f"ETCD_MESOS_TEST_{name.upper()}")
+    return Path(override) if override else fetched("fetch_for_tests.py", name)
 
 
 def released_executables() -> Path:
-    """Those of the first release.  They cannot be built in a clone without history."""
+    """Return the folder of the first release's executables.
+
+    Skip the test if they cannot be built, as in a clone without history.
+    """
     return fetched("fetch_for_tests.py", "released", otherwise=pytest.skip)
 
 

@@ -1,8 +1,8 @@
 """A test marked `real` that fails by a timeout is run once more, alone, after all others.
 
 If it passes then, the summary lists it as flaky, and what its first failure printed and logged is
-kept in `.cache/flaky/`.  A failed assertion is never retried, and more than `MOST` flaky tests fail
-the run.
+kept in `.cache/flaky/`.  A failed assertion is never retried, and more than `MAX_FLAKY` flaky tests
+fail the run.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import pytest
 
 from tests.support.waiting import TimedOut
 
-MOST = 3
+MAX_FLAKY = 3
 TIMEOUTS = (TimedOut, TimeoutError, subprocess.TimeoutExpired, queue.Empty)
 LOG_FILES = ("*.log", "log", "stdout", "stderr")
 TIMED_OUT = "timed out"
@@ -27,25 +27,25 @@ TIMED_OUT = "timed out"
 
 
 def is_timeout(error):
-    """Whether a timeout led to `error`, and no assertion failed before or after it."""
-    found = False
+    """Return whether a timeout led to `error`, and no assertion failed before or after it."""
+    timed_out = False
     while error is not None:
         failed = isinstance(error, pytest.fail.Exception)
         if isinstance(error, TIMEOUTS) or (failed and "from pytest-timeout" in str(error)):
-            found = True
+            timed_out = True
         elif failed or isinstance(error, AssertionError):
             return False
         error = error.__cause__ or error.__context__
-    return found
+    return timed_out
 
 
 def folder_of(config, test):
-    """Where the first failure of `test` is kept."""
+    """Return the folder in which the first failure of `test` is kept."""
     return config.rootpath / ".cache" / "flaky" / re.sub(r"[^\w.]+", "-", test)[-200:]
 
 
 class KeepTimeouts:
-    """In each process that runs tests."""
+    """A plugin that marks timeouts and saves their output, in each process that runs tests."""
 
     # The outermost wrapper, so that the report has what the others add to a failure.
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -60,13 +60,13 @@ class KeepTimeouts:
             sections = (f"--- {title}\n{text}" for title, text in report.sections)
             text = "\n".join((report.longreprtext, *sections))
             (folder / "output.txt").write_text(text, "utf-8", "replace")
-            if written := (item.funcargs or {}).get("tmp_path"):
-                _copy_logs(written, folder / "logs")
+            if tmp_path := (item.funcargs or {}).get("tmp_path"):
+                _copy_logs(tmp_path, folder / "logs")
         return report
 
 
 def _copy_logs(source: Path, target: Path) -> None:
-    """Now, as pytest deletes `source` when the run passes.  Files may vanish meanwhile."""
+    """Copy the logs before pytest deletes `source`.  Files may vanish meanwhile."""
     with contextlib.suppress(OSError):
         for path in source.rglob("*"):
             if any(map(path.match, LOG_FILES)) and path.is_file():
@@ -76,7 +76,7 @@ def _copy_logs(source: Path, target: Path) -> None:
 
 
 class RunAgain:
-    """In the process that reports."""
+    """A plugin that retries the timed-out tests, in the process that reports results."""
 
     def __init__(self, config):
         self.config = config
@@ -95,17 +95,19 @@ class RunAgain:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session):
-        """A run that was interrupted retries nothing, and its timeouts are failures."""
+        """Retry the timed-out tests after all others.  In an interrupted run, they just fail."""
         try:
             result = yield
-            # One more than MOST decides the run: a broken product must not take hours to fail.
-            for test in [one for one in self.timed_out if one not in self.failed][: MOST + 1]:
+            # MAX_FLAKY + 1 retries decide the run.  A broken product must not take hours to fail.
+            for test in [name for name in self.timed_out if name not in self.failed][
+                : MAX_FLAKY + 1
+            ]:
                 self.run_alone(self.timed_out[test])
         finally:
             for test, report in self.timed_out.items():
                 report.outcome = "flaky" if test in self.flaky else "failed"
                 self.config.hook.pytest_runtest_logreport(report=report)
-        if len(self.flaky) > MOST:
+        if len(self.flaky) > MAX_FLAKY:
             session.testsfailed += 1
         return result
 
@@ -113,7 +115,7 @@ class RunAgain:
         self.terminal.ensure_newline()
         self.terminal.write_line(f"timed out, running it again alone: {report.nodeid}")
         self.terminal.flush()
-        done = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", "-m", "", "--no-retry", report.nodeid],
             cwd=self.config.rootpath,
             stdout=subprocess.PIPE,
@@ -121,18 +123,18 @@ class RunAgain:
             errors="replace",
             check=False,
         )
-        if done.returncode == 0:
+        if result.returncode == 0:
             self.flaky.append(report.nodeid)
         else:
-            report.sections.append(("It failed again when run alone", done.stdout))
+            report.sections.append(("It failed again when run alone", result.stdout))
 
     def pytest_terminal_summary(self):
         if self.flaky:
             self.terminal.section("flaky: timed out, then passed alone", yellow=True)
         for test in self.flaky:
             self.terminal.write_line(f"FLAKY {test}: see {folder_of(self.config, test)}")
-        if len(self.flaky) > MOST:
-            self.terminal.write_line(f"more than {MOST} flaky tests fail the run", red=True)
+        if len(self.flaky) > MAX_FLAKY:
+            self.terminal.write_line(f"more than {MAX_FLAKY} flaky tests fail the run", red=True)
 
 
 def pytest_addoption(parser):

@@ -1,8 +1,8 @@
-"""Ports for servers that tests start: each is given out once, to one process of this machine alone.
+"""Allocates ports for test servers, so that no two processes on this machine get the same port.
 
-A port that was found free and let go could be drawn by another test process before its server
-listens.  So each process takes whole blocks, each by binding its first port on an address that no
-server of any test has.  However the process ends, the block is free again, and no file is left.
+If a port were only checked, another test process could take it before its server listens.  So each
+process reserves whole blocks, by binding a block's first port on an address that no server uses.
+However the process exits, the block is free again, and no file is left.
 """
 
 from __future__ import annotations
@@ -13,28 +13,30 @@ import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-# Both lie below the ports from which the kernel takes its own.
-_SINGLE = range(15000, 20000, 100)
+# Both ranges lie below the kernel's ephemeral ports.
+_SINGLE_PORT_BLOCKS = range(15000, 20000, 100)
 """The first port of each block from which single ports are drawn."""
-_OFFERED = range(20000, 31000, 1000)
-"""The same of those that the agents of one embedded Mesos offer.  None is 31000: a local cluster
-that somebody runs beside the tests offers that one."""
+_AGENT_PORT_BLOCKS = range(20000, 31000, 1000)
+"""The first port of each block that the agents of one Mesos offer.
+
+31000 is left out, because a local cluster that runs beside the tests offers it.
+"""
 
 
 def free_port() -> int:
-    """A port of 127.0.0.1 that nobody listens at, and that nobody else is given."""
-    return next(_drawn)
+    """Return an unused port of 127.0.0.1, which no other caller gets."""
+    return next(_free_ports)
 
 
 @contextmanager
 def block_of_ports() -> Iterator[int]:
-    """The first of 1,000 ports that are this test's alone until the end; bench/ takes them so, too.
+    """Reserve 1,000 ports, and yield the first.  bench/ reserves its ports in the same way.
 
     Members get the ports that agents offer, so two runs on one machine must not offer the same.
     """
-    for first in random.sample(_OFFERED, len(_OFFERED)):
-        with socket.socket() as token:
-            if _take(token, first) and not any(
+    for first in random.sample(_AGENT_PORT_BLOCKS, len(_AGENT_PORT_BLOCKS)):
+        with socket.socket() as reservation:
+            if _reserve_block(reservation, first) and not any(
                 is_listening(f"127.0.0.{11 + n}", first + 100 * n) for n in range(10)
             ):
                 yield first
@@ -42,25 +44,28 @@ def block_of_ports() -> Iterator[int]:
     raise AssertionError("no block of ports is free")
 
 
-def _draw() -> Iterator[int]:
-    """The ports of one block after the other; a block is kept until the process ends."""
-    with ExitStack() as kept:
-        for first in random.sample(_SINGLE, len(_SINGLE)):
-            if _take(kept.enter_context(socket.socket()), first):
-                for port in range(first, first + _SINGLE.step):
+def _generate_free_ports() -> Iterator[int]:
+    """Yield the free ports of one block after another.  Blocks stay reserved until exit."""
+    with ExitStack() as reservations:
+        for first in random.sample(_SINGLE_PORT_BLOCKS, len(_SINGLE_PORT_BLOCKS)):
+            if _reserve_block(reservations.enter_context(socket.socket()), first):
+                for port in range(first, first + _SINGLE_PORT_BLOCKS.step):
                     if _can_be_bound(port):
                         yield port
     raise AssertionError("no port is free")
 
 
-_drawn = _draw()
-atexit.register(_drawn.close)
+_free_ports = _generate_free_ports()
+atexit.register(_free_ports.close)
 
 
-def _take(token: socket.socket, first: int) -> bool:
-    """Whether the block that begins there is ours from now on, as long as `token` is open."""
+def _reserve_block(reservation: socket.socket, first: int) -> bool:
+    """Try to reserve the block at `first` while `reservation` is open.
+
+    Return whether it worked.
+    """
     try:
-        token.bind(("127.0.0.10", first))
+        reservation.bind(("127.0.0.10", first))
     except OSError:
         return False
     return True

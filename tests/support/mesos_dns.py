@@ -1,9 +1,9 @@
-"""The SRV records that Mesos-DNS makes of a master's /state, by its documented rules, and a server
-that tells them.
+"""Imitates Mesos-DNS: derives SRV records from a master's /state, and serves them.
 
-https://mesosphere.github.io/mesos-dns/docs/naming.html, and what 0.9 did when it was run: each port
-of a running task's DiscoveryInfo makes `_<discovery name>._<protocol>.<framework>.<domain>`, and
-with a name of its own `_<port name>.` before that.  Labels and visibility are ignored.
+The rules follow https://mesosphere.github.io/mesos-dns/docs/naming.html and a run of version 0.9.
+Each port of a running task's DiscoveryInfo gets the record
+`_<discovery name>._<protocol>.<framework>.<domain>`.  A named port gets a second record, with the
+prefix `_<port name>.`.  Labels and visibility are ignored.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ DOMAIN = "mesos"
 
 
 def srv_records(state: Mapping[str, Any]) -> dict[str, set[tuple[str, int]]]:
-    """Host and port by name; hosts as the master knows them."""
+    """Return the agent host names and ports for each SRV name."""
     hosts = {agent["id"]: agent["hostname"] for agent in state["slaves"]}
     records: defaultdict[str, set[tuple[str, int]]] = defaultdict(set)
     for framework in state["frameworks"]:
@@ -36,10 +36,10 @@ def srv_records(state: Mapping[str, Any]) -> dict[str, set[tuple[str, int]]]:
 
 
 class DnsServer:
-    """Answers SRV and A questions about such records, over UDP at port 53 of `address`."""
+    """Answers SRV and A queries for `records`, over UDP at port 53 of `address`."""
 
     def __init__(self, address: str, records: Mapping[str, set[tuple[str, int]]]) -> None:
-        """Raises OSError where this user may not listen there."""
+        """Start the server.  Raises OSError if this user may not listen on port 53."""
         self._records = records
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.bind((address, 53))
@@ -47,53 +47,56 @@ class DnsServer:
         self._thread.start()
 
     def close(self) -> None:
-        # An empty one ends it; a UDP socket cannot be woken otherwise.
+        # An empty datagram stops the thread, which cannot be woken otherwise.
         self._socket.sendto(b"", self._socket.getsockname())
         self._thread.join(5.0)
         self._socket.close()
 
     def _serve(self) -> None:
         while True:
-            question, asker = self._socket.recvfrom(4096)
+            question, client = self._socket.recvfrom(4096)
             if not question:
                 return
-            self._socket.sendto(self._answer(question), asker)
+            self._socket.sendto(self._answer(question), client)
 
     def _answer(self, question: bytes) -> bytes:
-        name, end = _name_in(question, 12)
-        kind = int.from_bytes(question[end : end + 2], "big")
+        name, end = _decode_name(question, 12)
+        query_type = int.from_bytes(question[end : end + 2], "big")
         answers = [
-            question[12:end] + struct.pack("!HHIH", kind, 1, 60, len(data)) + data
-            for data in self._data(name.lower(), kind)
+            question[12:end] + struct.pack("!HHIH", query_type, 1, 60, len(data)) + data
+            for data in self._record_data(name.lower(), query_type)
         ]
-        # An answer with authority; what is not known does not exist.
+        # An authoritative answer, which is NXDOMAIN if there are no records.
         flags = 0x8580 if answers else 0x8583
         head = question[:2] + struct.pack("!HHHHH", flags, 1, len(answers), 0, 0)
         return head + question[12 : end + 4] + b"".join(answers)
 
-    def _data(self, name: str, kind: int) -> list[bytes]:
+    def _record_data(self, name: str, query_type: int) -> list[bytes]:
+        """Return the data of each record that answers an SRV (type 33) or A (type 1) query."""
         framework = name.removesuffix(f".{DOMAIN}").rpartition(".")[2]
-        if kind == 33:
-            found = sorted(self._records.get(name, ()))
-            targets = [(port, target(host, framework)) for host, port in found]
-            return [struct.pack("!HHH", 0, 0, port) + _encoded(at) for port, at in targets]
-        hosts = {host for each in self._records.values() for host, _ in each}
-        return [socket.inet_aton(h) for h in hosts if kind == 1 and target(h, framework) == name]
+        if query_type == 33:
+            endpoints = sorted(self._records.get(name, ()))
+            targets = [(port, target(host, framework)) for host, port in endpoints]
+            return [struct.pack("!HHH", 0, 0, port) + _encode_name(task) for port, task in targets]
+        hosts = {host for entries in self._records.values() for host, _ in entries}
+        return [
+            socket.inet_aton(h) for h in hosts if query_type == 1 and target(h, framework) == name
+        ]
 
 
 def target(host: str, framework: str) -> str:
-    """A name of a task of that framework on that host, such as SRV records hold it."""
+    """Return the SRV target name for a task of `framework` on `host`."""
     return f"task-{host.replace('.', '-')}.{framework}.{DOMAIN}"
 
 
-def _encoded(name: str) -> bytes:
+def _encode_name(name: str) -> bytes:
     labels = name.split(".")
     return b"".join(bytes([len(label)]) + label.encode() for label in labels) + b"\0"
 
 
-def _name_in(message: bytes, at: int) -> tuple[str, int]:
+def _decode_name(message: bytes, offset: int) -> tuple[str, int]:
     labels = []
-    while length := message[at]:
-        labels.append(message[at + 1 : at + 1 + length].decode())
-        at += 1 + length
-    return ".".join(labels), at + 1
+    while length := message[offset]:
+        labels.append(message[offset + 1 : offset + 1 + length].decode())
+        offset += 1 + length
+    return ".".join(labels), offset + 1

@@ -1,4 +1,4 @@
-"""Stands in for the machine's name servers, which can fall silent."""
+"""A fake DNS resolver, whose lookups a test can make hang."""
 
 from __future__ import annotations
 
@@ -14,31 +14,32 @@ _TCP = socket.SOCK_STREAM, socket.IPPROTO_TCP, ""
 
 
 class NameServers:
-    """Know the addresses of some names, and all else as the machine does."""
+    """Resolves the names in `known`, and passes all others to the real resolver."""
 
     def __init__(self, **known: list[str]) -> None:
         self._known = known
-        self._answer = threading.Event()
-        self._answer.set()
-        self._looked_up = socket.getaddrinfo
+        self._responding = threading.Event()
+        self._responding.set()
+        self._real_getaddrinfo = socket.getaddrinfo
 
     def fall_silent(self) -> None:
-        """Whoever asks from now on waits, until the end of the test."""
-        self._answer.clear()
+        """Make lookups of the known names hang, until `speak` is called or the test ends."""
+        self._responding.clear()
 
     def speak(self) -> None:
-        self._answer.set()
+        """Answer lookups again, including those that hang."""
+        self._responding.set()
 
     def move(self, host: str, *addresses: str) -> None:
         self._known[host] = list(addresses)
 
-    def getaddrinfo(self, host: str, port: int, *rest: int, **named: int) -> list[Any]:
-        """As `socket` has it."""
+    def getaddrinfo(self, host: str, port: int, *rest: int, **options: int) -> list[Any]:
+        """Resolve `host`, as a replacement for `socket.getaddrinfo`."""
         if host not in self._known:
-            return self._looked_up(host, port, *rest, **named)
-        if named.get("flags", 0) & socket.AI_NUMERICHOST:
+            return self._real_getaddrinfo(host, port, *rest, **options)
+        if options.get("flags", 0) & socket.AI_NUMERICHOST:
             raise socket.gaierror(socket.EAI_NONAME, "not a number")
-        self._answer.wait()
+        self._responding.wait()
         return [
             (socket.AF_INET6 if ":" in address else socket.AF_INET, *_TCP, (address, port))
             for address in self._known[host]
@@ -47,7 +48,7 @@ class NameServers:
 
 @contextmanager
 def name_servers(monkeypatch: pytest.MonkeyPatch, **known: list[str]) -> Iterator[NameServers]:
-    """While this lasts, each of the names has these addresses."""
+    """Make each name in `known` resolve to its addresses.  Release hanging lookups on exit."""
     servers = NameServers(**known)
     monkeypatch.setattr(socket, "getaddrinfo", servers.getaddrinfo)
     try:

@@ -18,7 +18,7 @@ from tests.support.waiting import until
 def old_member(
     folder: Path, version: str, *options: str, tls_identity: IdentityProvider | None = None
 ) -> Iterator[EtcdProcess]:
-    """A cluster of one that serves; with TLS for clients and peers if `tls_identity` is given."""
+    """Run a cluster of one member.  With `tls_identity`, its client and peer URLs use TLS."""
     with etcd_cluster(version, 0, folder / "etcd") as cluster:
         member = EtcdProcess(version, "m", cluster.folder)
         cluster.members.append(member)
@@ -39,7 +39,7 @@ def old_member(
 
 
 def new_ca(folder: Path, name: str) -> Authority:
-    """Writes `name`.crt and `name`.key."""
+    """Create a CA, and write it to `name`.crt and `name`.key in `folder`."""
     issued = new_authority(time.time() - DAY, time.time() + DAY)
     (folder / f"{name}.crt").write_bytes(issued.certificate)
     (folder / f"{name}.key").write_bytes(issued.key)
@@ -47,7 +47,7 @@ def new_ca(folder: Path, name: str) -> Authority:
 
 
 def old_tls(folder: Path) -> tuple[tuple[str, ...], IdentityProvider]:
-    """etcd's options for TLS with the CA old.crt, and a client with the common name root."""
+    """Create the CA old.crt.  Return etcd's TLS options, and a client identity named root."""
     contents = with_server_hosts(
         client_contents("root", time.time(), DAY, as_user=True), ["127.0.0.1"]
     )
@@ -56,5 +56,7 @@ def old_tls(folder: Path) -> tuple[tuple[str, ...], IdentityProvider]:
     (folder / "root.key").write_bytes(issued.key)
     files = {"trusted-ca": "old.crt", "cert": "root.crt", "key": "root.key"}
     options = [f"{flag}-file={folder / name}" for flag, name in files.items()]
-    both = (f"--{peer}{one}" for peer in ("", "peer-") for one in (*options, "client-cert-auth"))
-    return tuple(both), identity_from_files(*(str(folder / name) for name in files.values()))
+    flags = (
+        f"--{peer}{option}" for peer in ("", "peer-") for option in (*options, "client-cert-auth")
+    )
+    return tuple(flags), identity_from_files(*(str(folder / name) for name in files.values()))

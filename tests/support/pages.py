@@ -10,7 +10,7 @@ CANARY = DOCS.parent / "examples" / "canary"
 
 
 def blocks(page, *replaced):
-    """The fenced blocks of a page in their order, after replacing each (old, new) pair."""
+    """Return the fenced blocks of a page in order, after replacing each (old, new) pair."""
     text = (DOCS / page).read_text()
     for old, new in replaced:
         assert old in text

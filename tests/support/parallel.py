@@ -1,9 +1,8 @@
-"""How tests run side by side: the longest first, and saying how far it is.
+"""Schedules tests on parallel workers, longest first, and reports the progress.
 
-Stories in end_to_end/ wait for real processes most of the time, so each is handed to a worker on
-its own; the tests of any other file stay together, and so do those that share what a file started
-or put a cluster under load.
-`run_times.json` knows what takes long: `make test-all PYTEST_FLAGS=--record-times` writes it again.
+A unit is a group of tests that one worker runs, usually a file.  Tests in end_to_end/ mostly wait
+for real processes, so each is its own unit, unless they share a fixture or put load on a cluster.
+`run_times.json` has the durations, and `make test-all PYTEST_FLAGS=--record-times` updates it.
 The number of workers follows from the machine, and about half of them run whole clusters.
 """
 
@@ -23,24 +22,24 @@ from xdist.scheduler import LoadScopeScheduling
 
 TESTS = Path(__file__).parents[1]
 RUN_TIMES = TESTS / "run_times.json"
-"""Seconds of a worker by unit of work.  Whatever is not in it takes no time to speak of."""
-WORTH_A_LINE = 2.0
-SHARED = ('scope="module"', 'scope="session"')
-PAUSE = 20.0
-"""Seconds between two lines where there is no terminal."""
-TOO_EARLY = 0.05
-"""Part of the work before whose end nobody can say how long the rest will take."""
+"""The file with each unit's duration in seconds.  Units that it omits are quick."""
+MIN_RECORDED_SECONDS = 2.0
+SHARED_SCOPES = ('scope="module"', 'scope="session"')
+PROGRESS_INTERVAL_SECONDS = 20.0
+"""The time between two progress lines if the output is not a terminal."""
+MIN_FRACTION_FOR_ESTIMATE = 0.05
+"""The share of the work that must be done before the remaining time is estimated."""
 CLUSTERS = ("tests/end_to_end/", "tests/chaos/test_driver.py")
 """Tests that start Mesos, schedulers, executors and etcd together."""
 UNDER_LOAD = "tests/end_to_end/load.py"
 """The unit of all tests that use this load.  Each needs about two cores, so they take turns."""
-MOST_WORKERS = 15
+MAX_WORKERS = 15
 """With more, the longest unit sets the pace, and `free_ports.py` runs out of blocks."""
 BYTES_PER_WORKER = 2**30
 
 
 def machine(cgroup=Path("/sys/fs/cgroup")):
-    """The cores and the bytes of memory that this process may use, also inside a container."""
+    """Return the cores and bytes of memory that this process may use, also inside a container."""
     cores = len(os.sched_getaffinity(0))
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     # Without a limit, these files are missing or say "max".
@@ -53,13 +52,13 @@ def machine(cgroup=Path("/sys/fs/cgroup")):
 
 
 def workers_for(cores, memory):
-    """More than there are cores, because tests often wait for real processes."""
-    return max(1, min(2 * cores + 1, memory // BYTES_PER_WORKER, MOST_WORKERS))
+    """Return the number of workers.  It may exceed `cores`, as tests often wait for processes."""
+    return max(1, min(2 * cores + 1, memory // BYTES_PER_WORKER, MAX_WORKERS))
 
 
 @cache
 def stays_together(file: str) -> str:
-    """The name of the unit that all of `file` belongs to; "" if there is none."""
+    """Return the unit that all tests of `file` belong to, or "" if each is its own unit."""
     text = (TESTS.parent / file).read_text(encoding="utf-8")
     if "real_swift" in text or "backups.places" in text:
         return "swift"  # takes long to start, and is shared within a worker
@@ -67,11 +66,11 @@ def stays_together(file: str) -> str:
         return file
     if "end_to_end.load" in text:
         return UNDER_LOAD
-    return file if any(word in text for word in SHARED) else ""
+    return file if any(scope in text for scope in SHARED_SCOPES) else ""
 
 
 def unit(test: str) -> str:
-    """What a worker is given as a whole: some files, one, or a single test."""
+    """Return the name of the test's unit, which is several files, one file, or the test alone."""
     return stays_together(test.partition("::")[0]) or test
 
 
@@ -88,8 +87,8 @@ class Units(LoadScopeScheduling):
         return unit(nodeid)
 
     def _assign_work_unit(self, node):
-        clusters = [one for one in self.workqueue if one.startswith(CLUSTERS)]
-        others = [one for one in self.workqueue if not one.startswith(CLUSTERS)]
+        clusters = [name for name in self.workqueue if name.startswith(CLUSTERS)]
+        others = [name for name in self.workqueue if not name.startswith(CLUSTERS)]
         busy = sum(self._has_a_cluster(other) for other in self.nodes if other is not node)
         allowed = clusters + others if busy < math.ceil(self.numnodes / 2) else others
         if allowed:
@@ -100,29 +99,29 @@ class Units(LoadScopeScheduling):
 
     def _has_a_cluster(self, node):
         units = self.assigned_work[node].items()
-        return any(one.startswith(CLUSTERS) and not all(done.values()) for one, done in units)
+        return any(name.startswith(CLUSTERS) and not all(done.values()) for name, done in units)
 
     def _reschedule(self, node):
-        # A worker begins a test once it knows the next one.  More would only wait behind it.
+        # A worker begins a test once it knows the next one.  Any further tests would only wait.
         last = node.shutting_down or not self.workqueue
         if last or self._pending_of(self.assigned_work[node]) < 2:
             super()._reschedule(node)
 
 
 class LongestFirst:
-    """In each worker, which all have to collect the same."""
+    """A plugin that sorts tests by their unit's duration, identically in every worker."""
 
     def pytest_collection_modifyitems(self, items):
         items.sort(key=lambda item: -run_times().get(unit(item.nodeid), 0.0))
 
 
 class Progress:
-    """In the process that hands tests out."""
+    """A plugin for the main process, which assigns units, shows progress and records durations."""
 
     def __init__(self, config):
         self.config = config
         self.terminal = config.pluginmanager.getplugin("terminalreporter")
-        self.began = self.told = time.monotonic()
+        self.began = self.reported_at = time.monotonic()
         self.seconds = {}
         self.done, self.took, self.failed = set(), Counter(), 0
 
@@ -133,37 +132,43 @@ class Progress:
     def pytest_xdist_node_collection_finished(self, ids):
         if not self.seconds:
             tests = Counter(map(unit, ids))
-            # A little for each, so that many quick ones count, too.
+            # Every test gets a small base cost, so that many quick tests count too.
             self.seconds = {
-                one: 0.02 + run_times().get(unit(one), 0) / tests[unit(one)] for one in ids
+                name: 0.02 + run_times().get(unit(name), 0) / tests[unit(name)] for name in ids
             }
 
     def pytest_report_teststatus(self, report):
-        """No dots for what passed."""
+        """Print no dot for a passed test."""
         return ("passed", "", "") if report.passed and report.when == "call" else None
 
     def pytest_runtest_logreport(self, report):
         self.took[unit(report.nodeid)] += report.duration
         if report.failed:
             self.failed += 1
-            self.say(f"failed: {report.nodeid}", stays=True)
+            self.show(f"failed: {report.nodeid}", stays=True)
         if report.when == "teardown":
             self.done.add(report.nodeid)
-            if time.monotonic() > self.told + (1.0 if sys.stdout.isatty() else PAUSE):
-                self.say(self.how_far())
+            interval = 1.0 if sys.stdout.isatty() else PROGRESS_INTERVAL_SECONDS
+            if time.monotonic() > self.reported_at + interval:
+                self.show(self.progress_line())
 
-    def how_far(self):
-        """And how long it will take, at the pace so far."""
-        self.told = time.monotonic()
-        part = sum(map(self.seconds.__getitem__, self.done)) / sum(self.seconds.values())
+    def progress_line(self):
+        """Return the test counts and the estimated remaining time, and update `reported_at`."""
+        self.reported_at = time.monotonic()
+        fraction = sum(map(self.seconds.__getitem__, self.done)) / sum(self.seconds.values())
         failed = f", {self.failed} failed" if self.failed else ""
-        if part < TOO_EARLY:
+        if fraction < MIN_FRACTION_FOR_ESTIMATE:
             return f"{len(self.done):,} of {len(self.seconds):,} tests{failed}"
-        left = (self.told - self.began) * (1 - part) / part
-        about = f"about {left / 60:.0f} min left" if left > 90 else f"about {left:.0f} s left"
-        return f"{len(self.done):,} of {len(self.seconds):,} tests{failed}, {about}"
+        remaining = (self.reported_at - self.began) * (1 - fraction) / fraction
+        estimate = (
+            f"about {remaining / 60:.0f} min left"
+            if remaining > 90
+            else f"about {remaining:.0f} s left"
+        )
+        return f"{len(self.done):,} of {len(self.seconds):,} tests{failed}, {estimate}"
 
-    def say(self, text, stays=False):
+    def show(self, text, stays=False):
+        """Print a line.  On a terminal the next line overwrites it, unless it `stays`."""
         if sys.stdout.isatty() and not stays:
             self.terminal.rewrite(text, erase=True)
         else:
@@ -172,14 +177,16 @@ class Progress:
 
     def pytest_sessionfinish(self):
         if self.config.getoption("record_times"):
-            long = {one: round(took) for one, took in self.took.items() if took > WORTH_A_LINE}
+            long = {
+                name: round(took) for name, took in self.took.items() if took > MIN_RECORDED_SECONDS
+            }
             RUN_TIMES.write_text(
                 json.dumps(long, indent=0, sort_keys=True) + "\n", encoding="utf-8"
             )
 
 
 def register(config):
-    """Where tests run side by side."""
+    """Register the plugin for a worker or for the main process, if tests run in parallel."""
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(LongestFirst())
     elif config.getoption("numprocesses", None):

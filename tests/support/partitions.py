@@ -22,7 +22,7 @@ class PartitionedCluster(EtcdCluster):
         self.reconnect()
 
     def cut_off(self, member):
-        """Clients can still reach the member."""
+        """Cut `member` off from its peers.  Clients can still reach it."""
         self._isolated = {member, int(member.member_id(), 16)}
 
     def reconnect(self):
@@ -39,7 +39,8 @@ class PartitionedCluster(EtcdCluster):
         self._relays.close()
 
     def _relay(self, member, incoming):
-        parties = {member}
+        """Forward a peer's connection to `member`, until either of them is cut off."""
+        endpoints = {member}
         with socket.create_connection(host_and_port(member.listen_peer_url)) as outgoing:
             other = {incoming: outgoing, outgoing: incoming}
             for connection in other:
@@ -47,15 +48,15 @@ class PartitionedCluster(EtcdCluster):
             while True:
                 for source in select.select(other, [], [])[0]:
                     data = source.recv(65536)
-                    parties.update(int(sender, 16) for sender in SENDER.findall(data))
-                    if not data or parties & self._isolated:
+                    endpoints.update(int(sender, 16) for sender in SENDER.findall(data))
+                    if not data or endpoints & self._isolated:
                         return
                     other[source].sendall(data)
 
 
 @contextmanager
 def partitioned_cluster(version, folder, *options):
-    """Three members, with pre-vote as under the scheduler."""
+    """Run three members behind relays, with pre-vote as under the scheduler."""
     cluster = PartitionedCluster(version, folder, "--pre-vote", *options)
     try:
         cluster.start(3)

@@ -1,4 +1,4 @@
-"""An HTTP server for tests whose clients may go away in the middle: they are killed, or cut off."""
+"""An HTTP server for tests whose clients may be killed or cut off during a request."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any, Self
 
 
 class QuietServer(ThreadingHTTPServer):
-    """What is wrong with a connection is its client's end; anything else is told."""
+    """An HTTP server that ignores connection errors and timeouts, and prints all other errors."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._open: set[socket.socket] = set()
@@ -39,7 +39,7 @@ class QuietServer(ThreadingHTTPServer):
         super().close_request(request)
 
     def server_close(self) -> None:
-        """Also ends the connections that clients keep open."""
+        """Close the server, and also the connections that clients keep open."""
         for connection in tuple(self._open):
             with contextlib.suppress(OSError):
                 socket.socket.shutdown(connection, socket.SHUT_RD)

@@ -1,4 +1,4 @@
-"""A program: Apache Mesos' own `mesos-containerizer`, called in its library.
+"""Runs Apache Mesos' own `mesos-containerizer` by calling it in libmesos.
 
     python3 -IS real_containerizer.py libmesos.so launch|network-cni-setup [FLAGS]
 
@@ -30,7 +30,10 @@ class SomeString(ctypes.Structure):
 
 
 def without_missing_proc_files(info):
-    """Mesos makes some files in /proc read-only, and fails if the kernel lacks one."""
+    """Return the launch info without the mounts of /proc files that this kernel lacks.
+
+    Mesos makes some of those files read-only, and fails if one is missing.
+    """
     proc = f"{info.get('rootfs')}/proc/"
     mounts = [
         mount
@@ -42,8 +45,10 @@ def without_missing_proc_files(info):
 
 
 def write_to_sandbox(info):
-    """An agent that runs from the library does not redirect its containers' output."""
-    variables = {one["name"]: one.get("value") for one in info["environment"]["variables"]}
+    """Redirect the output to the sandbox, which an agent that runs from the library does not do."""
+    variables = {
+        variable["name"]: variable.get("value") for variable in info["environment"]["variables"]
+    }
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     for descriptor, name in ((1, "stdout"), (2, "stderr")):
         path = f"{variables['MESOS_DIRECTORY']}/{name}"

@@ -1,4 +1,4 @@
-"""Real etcd processes for tests: on free loopback ports, in a folder given, killed exactly by id.
+"""Runs real etcd processes for tests, on free loopback ports, and kills them by process ID.
 
 The binaries lie in `.cache/etcd/<version>/` (`make etcd` puts them there);
 ETCD_MESOS_TEST_ETCD names another folder of that form.  Nothing here is used by the package.
@@ -28,11 +28,11 @@ STORE = Path(_OWN_FOLDER or PROJECT / ".cache" / "etcd")
 VERSIONS = tuple((STORE / version).resolve().name for version in ("3.4.23", "3.5.30"))
 """These are links to later patch releases once Debian has replaced them."""
 PATIENCE = 30.0
-"""Seconds that one answer may take, where its time is not the question."""
+"""The timeout of one request, in seconds, for tests that are not about timing."""
 
 
 def timeouts(seconds: float) -> tuple[str, str]:
-    """Flags that make etcdctl give up after `seconds`, instead of 2 s and 5 s."""
+    """Return flags that make etcdctl time out after `seconds`, instead of 2 s and 5 s."""
     return f"--dial-timeout={seconds:g}s", f"--command-timeout={seconds:g}s"
 
 
@@ -40,7 +40,10 @@ PATIENT = timeouts(PATIENCE)
 
 
 def binary(version: str, name: str = "etcd") -> Path:
-    """The real `name` (etcd, etcdctl, from 3.5 etcdutl).  See `fetching.py` for a missing one."""
+    """Return the path of etcd, etcdctl or (from 3.5) etcdutl, and download it if necessary.
+
+    If that fails, `missing_server` ends the test.
+    """
     path = STORE / version / name
     if not path.exists() and not _OWN_FOLDER:
         fetched("fetch_etcd.py", "--no-substitute", version)
@@ -50,32 +53,36 @@ def binary(version: str, name: str = "etcd") -> Path:
 
 
 def of_make_run() -> str:
-    """The `version` for the etcd that `make run` uses, which may be a substitute."""
+    """Return the version of the etcd that `make run` uses, which may be a substitute."""
     return "default" if (STORE / "default").exists() else VERSIONS[-1]
 
 
 def etcdctl(version: str, endpoints: str, *arguments: str, user: str = "") -> str:
-    """What etcdctl prints, `user` being name:password; fails the test when etcdctl does."""
+    """Run etcdctl as `user` (name:password), and return its output.  An error fails the test."""
     command = [str(binary(version, "etcdctl")), f"--endpoints={endpoints}", *PATIENT, *arguments]
-    ended = subprocess.run(
+    result = subprocess.run(
         [*command, *([f"--user={user}"] if user else [])],
         capture_output=True,
         text=True,
         env={"ETCDCTL_API": "3"},
         timeout=LIMIT,
     )
-    if ended.returncode:
-        failure = TimedOut if "context deadline exceeded" in ended.stderr else pytest.fail.Exception
-        raise failure(f"etcdctl {arguments[0]}: {ended.stderr}")
-    return ended.stdout
+    if result.returncode:
+        failure = (
+            TimedOut if "context deadline exceeded" in result.stderr else pytest.fail.Exception
+        )
+        raise failure(f"etcdctl {arguments[0]}: {result.stderr}")
+    return result.stdout
 
 
 def enable_users(version: str, endpoints: str, root: str, *flags: str) -> None:
-    """From here on etcd answers users alone; `root`, name:password, may do everything.  `flags` are
-    for etcdctl."""
+    """Create the user `root` (name:password) with its role, and enable authentication.
+
+    `flags` are passed to etcdctl.
+    """
     name = root.partition(":")[0]
-    for words in (f"user add {root}", f"role add {name}", f"user grant-role {name} {name}"):
-        etcdctl(version, endpoints, *flags, *words.split())
+    for command in (f"user add {root}", f"role add {name}", f"user grant-role {name} {name}"):
+        etcdctl(version, endpoints, *flags, *command.split())
     etcdctl(version, endpoints, *flags, "auth", "enable")
 
 
@@ -105,7 +112,7 @@ class EtcdProcess:
         self.client_url = f"http://127.0.0.1:{free_port()}"
         self.peer_url = f"http://127.0.0.1:{free_port()}"
         self.listen_peer_url = ""
-        """Set if peers connect through a relay."""
+        """The URL at which etcd really listens, if peers connect through a relay."""
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(
@@ -127,14 +134,14 @@ class EtcdProcess:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def signal(self, number: signal.Signals) -> None:
-        """SIGSTOP returns once all threads stand still; until then some may answer."""
+        """Send a signal.  After SIGSTOP, wait until all threads have stopped and cannot answer."""
         assert self.process is not None
         self.process.send_signal(number)
         if number == signal.SIGSTOP:
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self) -> None:
-        """End the process, whatever state it is in; the data stays."""
+        """Kill the process if there is one, and keep its data."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
@@ -145,11 +152,11 @@ class EtcdProcess:
         return self.process is not None and self.process.poll() is None
 
     def serves_peers(self) -> bool:
-        """Whether it answers other members, which it does before it serves clients.
+        """Return whether the member answers its peers, which it does before it serves clients.
 
-        A new member asks those of the others that listen, one after the other and for up to a
-        second each.  Members started at the same moment, each asking before it answers, lose that
-        second once or more; started as soon as the one before answers, they lose nothing.
+        A new member queries each listening peer in turn, for up to a second each, before it answers
+        queries itself.  Members that start together lose that second at least once.  Starting each
+        as soon as the previous one answers avoids the delay.
         """
         host = self.peer_url.removeprefix("http://")
         with closing(http.client.HTTPConnection(host, timeout=0.5)) as connection:
@@ -160,11 +167,11 @@ class EtcdProcess:
                 return False
 
     def status(self) -> MemberHealth:
-        """Waits for a slow member.  Raises GatewayError, which says why there was no answer."""
+        """Return the member's status, with a long timeout.  Raises GatewayError."""
         return Gateway(self.client_url, PATIENCE).status()
 
     def leader(self) -> str:
-        """The leader it knows, "" if none or if it does not answer."""
+        """Return the leader's ID according to this member, or "" if it has none or is silent."""
         try:
             return self.status().leader
         except GatewayError:
@@ -174,13 +181,13 @@ class EtcdProcess:
         return self.status().member_id
 
     def log(self) -> str:
-        """ "" before it was started."""
+        """Return etcd's log, which is empty before the first start."""
         path = self.folder / "log"
         return path.read_text(errors="replace") if path.exists() else ""
 
 
 class EtcdCluster:
-    """Some members of one cluster.  The options go to every etcd."""
+    """The members of one cluster.  `options` are passed to every etcd."""
 
     def __init__(self, version: str, folder: Path, *options: str) -> None:
         self.version = version
@@ -192,7 +199,7 @@ class EtcdCluster:
         return EtcdProcess(self.version, f"m{len(self.members)}", self.folder)
 
     def start(self, size: int) -> None:
-        """Bootstrap; returns when every member knows a leader."""
+        """Bootstrap `size` members, and wait until each knows a leader."""
         for _ in range(size):
             self.members.append(self.new_member())
         initial = ",".join(f"{m.name}={m.peer_url}" for m in self.members)
@@ -203,7 +210,7 @@ class EtcdCluster:
             until(member.leader, f"{member.name} serves: {member.log()[-500:]}")
 
     def add_learner(self) -> EtcdProcess:
-        """A new member, added as a learner and started; returns when it knows a leader."""
+        """Add and start a learner, and return it once it knows a leader."""
         new = self.new_member()
         Gateway(self.members[0].client_url, PATIENCE).add_learner([new.peer_url])
         self.members.append(new)
@@ -213,7 +220,7 @@ class EtcdCluster:
         return new
 
     def leading(self) -> EtcdProcess:
-        """The member that leads, by the word of the first that answers."""
+        """Return the leader, according to the first running member that knows one."""
         ids = {m.member_id(): m for m in self.members if m.process}
         return ids[next(leader for m in ids.values() if (leader := m.leader()))]
 
@@ -228,7 +235,7 @@ class EtcdCluster:
 
 @contextmanager
 def etcd_cluster(version: str, size: int, folder: Path, *options: str) -> Iterator[EtcdCluster]:
-    """A running cluster; whatever is left of it at the end is killed."""
+    """Run a cluster during the block.  Then kill its members, and delete `folder`."""
     cluster = EtcdCluster(version, folder, *options)
     try:
         cluster.start(size)

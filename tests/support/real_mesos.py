@@ -1,9 +1,9 @@
-"""A real Apache Mesos for tests: one master, any number of agents, each to be broken alone.
+"""Runs a real Apache Mesos for tests: a master and agents, each of which can fail separately.
 
     with mesos(tmp_path, agents=3, master={"agent_ping_timeout": "1secs"}) as real:
         real.master.address             # 127.0.0.1:PORT
-        real.agents[0].kill()           # -9; its executors live
-        real.agents[0].start()          # … and are taken back
+        real.agents[0].kill()           # SIGKILL; its executors keep running
+        real.agents[0].start()          # it recovers its executors
         real.restart_master()           # it forgets its agents, unless registry=replicated_log
 
 `.cache/mesos/` holds it (`make mesos` puts it there); ETCD_MESOS_TEST_MESOS names another folder.
@@ -28,12 +28,12 @@ LIBRARY = Path(os.environ.get("ETCD_MESOS_TEST_MESOS", PROJECT / ".cache" / "mes
 
 
 def here() -> bool:
-    """Whether it was fetched."""
+    """Return whether Apache Mesos has been downloaded."""
     return (LIBRARY / "libmesos.so").exists()
 
 
 def require() -> None:
-    """End the test unless Apache Mesos is here."""
+    """Skip the test if Apache Mesos is missing.  In CI on x86-64, fail it instead."""
     if here():
         return
     if platform.machine() != "x86_64":
@@ -42,7 +42,7 @@ def require() -> None:
 
 
 needed = pytest.mark.requires.with_args(require)
-"""For tests and parameters; `mesos` skips by itself."""
+"""A mark for tests and parameters that need Apache Mesos.  `mesos` checks this by itself."""
 
 
 @contextmanager
@@ -54,18 +54,18 @@ def mesos(
     agent: Mapping[str, str] | None = None,
     of_agent: Mapping[int, Mapping[str, str]] | None = None,
 ) -> Iterator[ApacheMesos]:
-    """Running when it is handed out; whatever is left of it at the end is killed.
+    """Run a master and its agents during the block, and kill all their processes afterwards.
 
-    `master` and `agent` are flags as mesos-master and mesos-agent take them, `of_agent` those of
-    single agents, from 0.  Agent n is 127.0.0.(11+n), in rack r0 or r1, and offers 100 ports.
+    `master` and `agent` are flags of mesos-master and mesos-agent.  `of_agent` has further flags by
+    agent number, from 0.  Agent n is 127.0.0.(11+n), in rack r0 or r1, and offers 100 ports.
     """
     require()
-    quick = {"allocation_interval": "100ms"}
-    with block_of_ports() as first:
+    master_defaults = {"allocation_interval": "100ms"}
+    with block_of_ports() as first_port:
         address = f"127.0.0.1:{free_port()}"
-        real = ApacheMesos(LIBRARY, folder, address, quick | dict(master or {}))
+        real = ApacheMesos(LIBRARY, folder, address, master_defaults | dict(master or {}))
         for n in range(agents):
-            ports = f"[{first + 100 * n}-{first + 100 * n + 99}]"
+            ports = f"[{first_port + 100 * n}-{first_port + 100 * n + 99}]"
             flags = {
                 "attributes": f"rack:r{(n + 1) % 2};node:n{n + 1}",
                 "resources": f"cpus:4;mem:4096;disk:8192;ports:{ports}",
@@ -80,5 +80,9 @@ def mesos(
         finally:
             real.stop()
             # Shown only for a test that fails.
-            for one in (real.master, *real.agents):
-                print(f"{one.folder.name} said at last:", *one.log().splitlines()[-30:], sep="\n")
+            for daemon in (real.master, *real.agents):
+                print(
+                    f"{daemon.folder.name} said at last:",
+                    *daemon.log().splitlines()[-30:],
+                    sep="\n",
+                )

@@ -26,7 +26,7 @@ SECRET = "planted-s3-secret"
 BUCKET = "backups"
 
 _KINDS = ("object", "container", "account")
-_PROXY = """\
+_PROXY_CONFIG = """\
 [DEFAULT]
 bind_ip = 127.0.0.1
 bind_port = {port}
@@ -65,7 +65,7 @@ use = egg:swift#versioned_writes
 [filter:symlink]
 use = egg:swift#symlink
 """
-_STORE = """\
+_STORE_CONFIG = """\
 [DEFAULT]
 bind_ip = 127.0.0.1
 bind_port = {port}
@@ -101,16 +101,16 @@ class SwiftServer:
         return f"http://127.0.0.1:{self.ports['proxy']}"
 
     def start(self) -> None:
-        """Configure it and wait until it answers."""
+        """Configure and start Swift, and wait until it answers."""
         programs = _bin()
         (self.folder / "store" / "d1").mkdir(parents=True)
         hashes = "[swift-hash]\nswift_hash_path_suffix = a\nswift_hash_path_prefix = b\n"
         (self.folder / "swift.conf").write_text(hashes)
         user = subprocess.check_output(["id", "-un"], text=True).strip()
         for kind in _KINDS:
-            self._ring(programs, kind)
-            self._write(kind, _STORE, user=user, kind=kind)
-        self._write("proxy", _PROXY, user=user, secret=SECRET)
+            self._build_ring(programs, kind)
+            self._write_config(kind, _STORE_CONFIG, user=user, kind=kind)
+        self._write_config("proxy", _PROXY_CONFIG, user=user, secret=SECRET)
         for kind in self.ports:
             # setpriv asks the kernel to kill it if the test's process dies without clean-up.
             command = ["setpriv", "--pdeathsig", "KILL", str(programs / f"swift-{kind}-server")]
@@ -118,27 +118,29 @@ class SwiftServer:
                 self._processes[kind] = subprocess.Popen(
                     [*command, str(self.folder / f"{kind}.conf")], stdout=log, stderr=log
                 )
-        # Of all four: the proxy answers before the others do, and as long as one of them does
-        # not, it refuses whatever needs that one with 503.
+        # Wait for all four.  The proxy answers first, but returns 503 while a server that it needs
+        # is still starting.
         for kind in self.ports:
             until(partial(self._answers, kind), f"Swift's {kind} answers")
 
-    def _ring(self, programs: Path, kind: str) -> None:
+    def _build_ring(self, programs: Path, kind: str) -> None:
         builder = str(self.folder / f"{kind}.builder")
         device = f"r1z1-127.0.0.1:{self.ports[kind]}/d1"
-        for words in (["create", "4", "1", "1"], ["add", device, "1"], ["rebalance"]):
-            # Status 1 is a warning: one device is not many.
-            done = subprocess.run(
-                [programs / "swift-ring-builder", builder, *words], capture_output=True, check=False
+        for arguments in (["create", "4", "1", "1"], ["add", device, "1"], ["rebalance"]):
+            # Status 1 is only a warning, here about having a single device.
+            result = subprocess.run(
+                [programs / "swift-ring-builder", builder, *arguments],
+                capture_output=True,
+                check=False,
             )
-            assert done.returncode in (0, 1), done.stdout
+            assert result.returncode in (0, 1), result.stdout
 
-    def _write(self, name: str, template: str, **values: str) -> None:
+    def _write_config(self, name: str, template: str, **values: str) -> None:
         text = template.format(port=self.ports[name], folder=self.folder, **values)
         (self.folder / f"{name}.conf").write_text(text)
 
     def _answers(self, kind: str) -> bool:
-        """Whether it speaks HTTP; what it says to nonsense does not matter."""
+        """Return whether the server sends any HTTP response.  Fail the test if it has exited."""
         if self._processes[kind].poll() is not None:
             pytest.fail(f"Swift's {kind} ended: {(self.folder / f'{kind}.log').read_text()[-500:]}")
         connection = http.client.HTTPConnection("127.0.0.1", self.ports[kind], timeout=2)
@@ -153,7 +155,7 @@ class SwiftServer:
             connection.close()
 
     def close(self) -> None:
-        """End all that runs, by id."""
+        """Kill Swift's processes, and delete its data."""
         for process in self._processes.values():
             process.send_signal(signal.SIGKILL)
         for process in self._processes.values():
@@ -164,7 +166,7 @@ class SwiftServer:
 
 @cache
 def shared() -> SwiftServer:
-    """A server for all tests of this run that have a path of their own."""
+    """Return the server that this process's tests share.  Each test must use its own path."""
     server = SwiftServer(Path(tempfile.mkdtemp(prefix="etcd-mesos-swift-")))
     atexit.register(server.close)
     server.start()

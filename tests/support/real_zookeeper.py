@@ -1,8 +1,7 @@
-"""Real ZooKeeper servers for tests: on free loopback ports, killed exactly by id.
+"""Runs real ZooKeeper servers for tests, on free loopback ports, and kills them by process ID.
 
-`.cache/zookeeper/` holds the server (`make zookeeper` puts it there).  A `Line` stands between one
-client and the servers, so that one client alone can be frozen or cut off.  Nothing here is used by
-the package.
+`make zookeeper` puts the server in `.cache/zookeeper/`.  A `Line` is a TCP proxy between one client
+and the servers, which can freeze or cut off just that client.  The package uses nothing here.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ from tests.support.fetching import server_folder
 from tests.support.free_ports import free_port
 from tests.support.waiting import until
 
-# kazoo's threads draw from `random` while they wait, which hypothesis takes for a fault of whatever
-# test it happens to run: they get a generator of their own.
+# kazoo's threads draw from `random` while they wait, and hypothesis blames that on the test that it
+# is running.  So they get their own generator.
 kazoo.protocol.connection.random = kazoo.retry.random = random.Random()
 
 
 def program() -> list[str]:
-    """The command that runs a server, less its configuration."""
+    """Return the command that runs a server, without the path of its configuration."""
     folder = server_folder("zookeeper")
     return [
         *(str(folder / "java"), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
@@ -59,7 +58,7 @@ class ZooKeeperServer:
         return f"127.0.0.1:{self.port}"
 
     def configure(self, ensemble: list[ZooKeeperServer], *, tick_ms: int) -> None:
-        """Write the configuration; `ensemble` holds this one, and more or not."""
+        """Write the configuration.  `ensemble` lists all servers, including this one."""
         (self.folder / "data").mkdir(parents=True)
         (self.folder / "data" / "myid").write_text(str(self.number))
         lines = [
@@ -73,9 +72,9 @@ class ZooKeeperServer:
         ]
         if len(ensemble) > 1:
             lines += ["initLimit=20", "syncLimit=10", "quorumListenOnAllIPs=false"]
-            for one in ensemble:
-                peer, election = one.quorum_ports
-                lines.append(f"server.{one.number}=127.0.0.1:{peer}:{election}")
+            for server in ensemble:
+                peer, election = server.quorum_ports
+                lines.append(f"server.{server.number}=127.0.0.1:{peer}:{election}")
         (self.folder / "zoo.cfg").write_text("\n".join(lines) + "\n")
 
     def start(self) -> None:
@@ -86,7 +85,7 @@ class ZooKeeperServer:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def kill(self) -> None:
-        """kill -9; the data stays."""
+        """Kill the process if there is one, and keep its data."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
@@ -100,19 +99,21 @@ class ZooKeeperServer:
         assert self.process is not None
         self.process.send_signal(signal.SIGCONT)
 
-    def say(self, word: str) -> str:
-        """Its answer to one of ZooKeeper's four-letter words, "" if it gives none within a second.
-        For `until`: a server that is starting may never answer."""
+    def say(self, command: str) -> str:
+        """Send a four-letter command, and return the response, or "" on an error.
+
+        The timeout is one second, for polling: a server that is starting may never answer.
+        """
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=1.0) as connection:
-                connection.sendall(word.encode())
+                connection.sendall(command.encode())
                 return b"".join(iter(lambda: connection.recv(65536), b"")).decode()
         except OSError:
             return ""
 
     @property
     def mode(self) -> str:
-        """standalone, leader, follower; "" while it serves nobody."""
+        """Return "standalone", "leader" or "follower", or "" if the server is not serving."""
         for line in self.say("srvr").splitlines():
             if line.startswith("Mode: "):
                 return line.removeprefix("Mode: ")
@@ -122,7 +123,7 @@ class ZooKeeperServer:
         return self.mode != ""
 
     def log(self) -> str:
-        """ "" before it was started."""
+        """Return the server's log, which is empty before the first start."""
         path = self.folder / "log"
         return path.read_text(errors="replace") if path.exists() else ""
 
@@ -131,20 +132,20 @@ class ZooKeeperServers:
     """One server, or an ensemble of three."""
 
     def __init__(self, size: int, folder: Path, *, tick_ms: int = 500) -> None:
-        """`tick_ms`: sessions may be 2 to 20 of them long."""
+        """Configure the servers.  Session timeouts can be 2 to 20 times `tick_ms`."""
         self.folder = folder
         self.servers = [ZooKeeperServer(number, folder) for number in range(1, size + 1)]
         for server in self.servers:
             server.configure(self.servers, tick_ms=tick_ms)
 
     def start(self) -> None:
-        """Returns when all serve."""
+        """Start all servers, and wait until they serve."""
         for server in self.servers:
             server.start()
         self.wait()
 
     def wait(self) -> None:
-        """Until all that run serve."""
+        """Wait until every started server serves."""
         for server in self.servers:
             if server.process is not None:
                 until(server.serves, f"{server.folder} serves: {server.log()[-500:]}")
@@ -158,10 +159,12 @@ class ZooKeeperServers:
 
     def leader(self) -> ZooKeeperServer:
         leading = ("leader", "standalone")
-        return until(lambda: [one for one in self.servers if one.mode in leading], "a leader")[0]
+        return until(
+            lambda: [server for server in self.servers if server.mode in leading], "a leader"
+        )[0]
 
     def close(self) -> None:
-        """Kill all and remove the data."""
+        """Kill all servers, and delete their data."""
         for server in self.servers:
             server.kill()
         shutil.rmtree(self.folder, ignore_errors=True)
@@ -169,7 +172,7 @@ class ZooKeeperServers:
 
 @contextmanager
 def zookeeper(size: int, folder: Path, *, tick_ms: int = 500) -> Iterator[ZooKeeperServers]:
-    """Running servers; whatever is left of them at the end is killed."""
+    """Run `size` servers during the block.  Then kill them, and delete `folder`."""
     servers = ZooKeeperServers(size, folder, tick_ms=tick_ms)
     try:
         servers.start()
@@ -183,7 +186,7 @@ def zookeeper(size: int, folder: Path, *, tick_ms: int = 500) -> Iterator[ZooKee
 
 @cache
 def shared(size: int) -> ZooKeeperServers:
-    """Servers for all tests of this run that leave them alone and have a path of their own."""
+    """Return servers that tests share.  Each test must use its own path, and not disrupt them."""
     servers = ZooKeeperServers(size, Path(tempfile.mkdtemp(prefix="etcd-mesos-zookeeper-")))
     atexit.register(servers.close)
     servers.start()
@@ -191,17 +194,17 @@ def shared(size: int) -> ZooKeeperServers:
 
 
 class Line:
-    """Forwards one client's connections to the servers, each by a port of its own.
+    """A TCP proxy for one client, with a port for each server.
 
-    `freeze` holds back what goes in either direction, `freeze_answers` only what the servers say;
-    `thaw` lets it through.  `cut` ends the connections and takes no new ones until `mend`.
+    `freeze` holds back data in both directions, and `freeze_answers` only data from the servers,
+    until `thaw`.  `cut` closes the connections, and rejects new ones until `mend`.
     """
 
     def __init__(self, addresses: list[tuple[str, int]]) -> None:
         self._lock = threading.Lock()
         self._selector = selectors.DefaultSelector()
-        self._wake, self._wakened = socket.socketpair()
-        self._selector.register(self._wakened, selectors.EVENT_READ)
+        self._wakeup_writer, self._wakeup_reader = socket.socketpair()
+        self._selector.register(self._wakeup_reader, selectors.EVENT_READ)
         self._targets: dict[socket.socket, tuple[str, int]] = {}
         self._peer: dict[socket.socket, socket.socket] = {}
         self._clients: set[socket.socket] = set()
@@ -216,27 +219,27 @@ class Line:
 
     @property
     def ports(self) -> list[int]:
-        """Of 127.0.0.1, one for each server."""
+        """Return the proxy's port on 127.0.0.1 for each server."""
         return [listener.getsockname()[1] for listener in self._targets]
 
     def url(self, path: str) -> str:
         return f"zk://{','.join(f'127.0.0.1:{port}' for port in self.ports)}{path}"
 
     def freeze(self) -> None:
-        self._set(to_servers=False, to_client=False)
+        self._set_forwarding(to_servers=False, to_client=False)
 
     def freeze_answers(self) -> None:
-        self._set(to_servers=True, to_client=False)
+        self._set_forwarding(to_servers=True, to_client=False)
 
     def thaw(self) -> None:
-        self._set(to_servers=True, to_client=True)
+        self._set_forwarding(to_servers=True, to_client=True)
 
     def cut(self) -> None:
         with self._lock:
             self._is_cut = True
             for connection in list(self._peer):
                 self._drop(connection)
-        self._wake.send(b"\0")
+        self._wakeup_writer.send(b"\0")
 
     def mend(self) -> None:
         with self._lock:
@@ -248,11 +251,11 @@ class Line:
         self._thread.join()
         for listener in self._targets:
             listener.close()
-        self._wake.close()
-        self._wakened.close()
+        self._wakeup_writer.close()
+        self._wakeup_reader.close()
         self._selector.close()
 
-    def _set(self, *, to_servers: bool, to_client: bool) -> None:
+    def _set_forwarding(self, *, to_servers: bool, to_client: bool) -> None:
         with self._lock:
             self._to_servers, self._to_client = to_servers, to_client
             for connection in self._peer:
@@ -262,7 +265,7 @@ class Line:
                     self._selector.register(connection, selectors.EVENT_READ)
                 elif watched and not passes:
                     self._selector.unregister(connection)
-        self._wake.send(b"\0")
+        self._wakeup_writer.send(b"\0")
 
     def _run(self) -> None:
         while not self._closed:
@@ -270,7 +273,7 @@ class Line:
                 source = key.fileobj
                 assert isinstance(source, socket.socket)
                 with self._lock:
-                    if source is self._wakened:
+                    if source is self._wakeup_reader:
                         source.recv(1024)
                     elif source in self._targets:
                         self._accept(source)
@@ -309,17 +312,17 @@ class Line:
         if peer is None:
             return
         self._peer.pop(peer, None)
-        for one in (connection, peer):
-            self._clients.discard(one)
+        for side in (connection, peer):
+            self._clients.discard(side)
             with contextlib.suppress(KeyError):
-                self._selector.unregister(one)
-            one.close()
+                self._selector.unregister(side)
+            side.close()
 
 
 @contextmanager
 def line(servers: ZooKeeperServers) -> Iterator[Line]:
-    between = Line(servers.addresses)
+    proxy = Line(servers.addresses)
     try:
-        yield between
+        yield proxy
     finally:
-        between.close()
+        proxy.close()

@@ -33,7 +33,7 @@ PICTURE = PROJECT / "docs" / "dashboard.png"
 BEGIN, END = "<!-- status: written by make screenshots -->", "<!-- end of status -->"
 FLAGS = ("-cluster-name=demo", "-backup-interval=90s")
 CALM_SECONDS = 75
-"""Before and after the incident, so that the graphs have something to show."""
+"""The wait before and after the incident, so that the graphs have something to show."""
 WIDTH = 1440
 VISIBLE_TEXT = """
     const texts = document.createTreeWalker(document.querySelector("main"), NodeFilter.SHOW_TEXT);
@@ -59,9 +59,9 @@ def main(etcd: str) -> None:
                 time.sleep(CALM_SECONDS)
                 example = lose_the_leader(admin, control)
                 time.sleep(CALM_SECONDS)
-                shown = photograph(admin, folder)
+                visible_text = take_screenshot(admin, folder)
         for private in (name, str(PROJECT), socket.gethostname()):
-            if re.search(rf"(?<!\w){re.escape(private)}(?!\w)", f"{example} {shown}"):
+            if re.search(rf"(?<!\w){re.escape(private)}(?!\w)", f"{example} {visible_text}"):
                 sys.exit(f"nothing was written: the output shows {private}, from this machine")
         PICTURE.write_bytes((folder / PICTURE.name).read_bytes())
     README.write_text(with_example(README.read_text(), example))
@@ -69,9 +69,10 @@ def main(etcd: str) -> None:
 
 
 def with_example(readme: str, output: str) -> str:
+    """Return `readme` with the status example between its markers replaced by `output`."""
     before, _, rest = readme.partition(BEGIN)
-    _, found, after = rest.partition(END)
-    if not found:
+    _, end_marker, after = rest.partition(END)
+    if not end_marker:
         sys.exit(f"README.md has no place for the example: add the lines {BEGIN} and {END}")
     block = textwrap.indent(f"$ etcd-mesos-ctl status\n{output.rstrip()}", "    ")
     return f"{before}{BEGIN}\n\n{block}\n\n{END}{after}"
@@ -83,8 +84,8 @@ def status(admin: str) -> dict[str, Any]:
 
 @contextmanager
 def client(admin: str) -> Iterator[None]:
-    """Writes to a follower, at a rate that rises and falls."""
-    url = next(one["client_url"] for one in status(admin)["members"] if not one["leader"])
+    """Write to a follower during the block, at a rate that rises and falls."""
+    url = next(member["client_url"] for member in status(admin)["members"] if not member["leader"])
     stopped = threading.Event()
 
     def write() -> None:
@@ -104,8 +105,11 @@ def client(admin: str) -> Iterator[None]:
 
 
 def lose_the_leader(admin: str, control: str) -> str:
-    """Returns after the repair, with what `status` printed during the incident."""
-    host = next(one["host"] for one in status(admin)["members"] if one["leader"])
+    """Switch off the leader's machine, and wait for the repair.
+
+    Return what `etcd-mesos-ctl status` printed during the incident.
+    """
+    host = next(member["host"] for member in status(admin)["members"] if member["leader"])
     body = json.dumps({"agent": host}).encode()
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     direct.open(f"{control}/control/agent/gone", body).close()
@@ -116,8 +120,8 @@ def lose_the_leader(admin: str, control: str) -> str:
     return printed.replace(f" {socket.gethostname()} (", " localhost (")  # the scheduler's host
 
 
-def photograph(admin: str, folder: Path) -> str:
-    """Saves the page, down to its incidents, in `folder`.  Returns the text in the picture."""
+def take_screenshot(admin: str, folder: Path) -> str:
+    """Save the dashboard, down to its incidents, in `folder`.  Return the text in the picture."""
     with browser(folder / "profile") as window:
         window.look(width=WIDTH)
         window.open(f"http://{admin}/")

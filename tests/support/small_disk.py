@@ -27,5 +27,5 @@ def small_disk(folder: Path, *, mebibytes: int) -> Iterator[Path]:
 def fill(path: Path) -> None:
     """Let the file take all the free space of its disk."""
     with open(path, "ab") as file, suppress(OSError):
-        room = os.statvfs(path)
-        os.posix_fallocate(file.fileno(), path.stat().st_size, room.f_bavail * room.f_frsize)
+        disk = os.statvfs(path)
+        os.posix_fallocate(file.fileno(), path.stat().st_size, disk.f_bavail * disk.f_frsize)

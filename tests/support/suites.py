@@ -1,4 +1,4 @@
-"""Which tests `make test` runs.  `make test-rest` runs all others, and `make test-all` both."""
+"""Selects the tests of `make test`.  `make test-rest` runs the others, and `make test-all` both."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ CORE = (
     "simulation/test_schedules.py",
     "end_to_end/test_lifecycle.py",
 )
-"""These may need nothing that `make run` does not fetch.  Only the last one starts servers."""
+"""The files of the core suite.
+
+They may need only what `make run` downloads.  Only the last one starts servers.
+"""
 THE_REST = """\
 `make test-all` adds real clusters with every feature, the adapters against real etcd, ZooKeeper and
 S3, the dashboard, the command line, packaging, earlier releases, and more simulations.
@@ -42,7 +45,7 @@ def pytest_addoption(parser):
 
 
 def selected(config) -> str | None:
-    """The suite that limits this run, if any."""
+    """Return the suite that limits this run, or None."""
     flags = config.invocation_params.args
     by_marker = any(str(flag).startswith("-m") for flag in flags)  # pyproject.toml has a default
     by_name = config.option.file_or_dir or config.option.keyword or config.getoption("lf", False)

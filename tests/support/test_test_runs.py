@@ -1,4 +1,4 @@
-"""How a test run selects, skips, retries and shares out tests, shown on a small copy of it."""
+"""Tests the plugins that select, skip, retry and distribute tests, by running a small project."""
 
 from __future__ import annotations
 
@@ -54,6 +54,7 @@ def run(project, files, *flags, **environment):
 
 
 def fails_once(name, statement, mark="real"):
+    """Return the source of a test that executes `statement` only in its first run."""
     return f"""
 @pytest.mark.{mark}
 def test_{name}(tmp_path):
@@ -99,8 +100,8 @@ def test_more_than_three_flaky_tests_fail_the_run(tmp_path, count, status):
     assert ("more than 3 flaky tests fail the run" in done.stdout) == bool(status)
 
 
-def test_other_failures_are_never_retried(tmp_path):
-    """Nor is a failed assertion whose clean-up times out, or a test without real processes."""
+def test_only_timeouts_of_real_tests_are_retried(tmp_path):
+    """A failed assertion is not retried even if its clean-up times out."""
     tests = (
         fails_once("assertion", "assert 1 == 2")
         + fails_once("fail", "pytest.fail('wrong')")
@@ -135,7 +136,7 @@ def test_a_timeout_is_a_failure_in_a_run_that_stops_early(tmp_path):
     assert "2 failed" in done.stdout
 
 
-def test_clusters_under_load_take_turns(tmp_path):
+def test_all_tests_under_load_run_on_the_same_worker(tmp_path):
     tests = """
 import tests.end_to_end.load
 
@@ -149,7 +150,7 @@ def test_it(worker_id):
 
 
 def test_half_of_the_workers_run_clusters(tmp_path):
-    """Of three workers, two."""
+    """The half is rounded up, to two of three workers."""
     test = """
 @pytest.mark.parametrize("number", range(8))
 def test_it(number, worker_id):
@@ -169,7 +170,7 @@ def test_workers_follow_from_cores_and_memory(cores, memory, workers):
     assert parallel.workers_for(cores, memory) == workers
 
 
-def test_the_limits_of_a_container_count(tmp_path):
+def test_cgroup_limits_reduce_the_usable_cores_and_memory(tmp_path):
     whole = parallel.machine(tmp_path)
     (tmp_path / "cpu.max").write_text("max 100000\n")
     (tmp_path / "memory.max").write_text("max\n")
@@ -190,7 +191,7 @@ def test_the_limits_of_a_container_count(tmp_path):
         ("--suite=core tests", ["core", "other"]),
     ],
 )
-def test_each_test_is_in_one_suite_and_can_be_named(tmp_path, flags, expected):
+def test_the_suite_flag_applies_unless_tests_are_selected_explicitly(tmp_path, flags, expected):
     files = {
         "end_to_end/test_lifecycle.py": "def test_it(): first_run('core')",
         "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
@@ -217,7 +218,7 @@ def test_the_core_suite_names_existing_tests():
 
 @pytest.mark.parametrize(("ci", "summary"), [("", "1 passed, 2 skipped"), ("true", "2 failed")])
 def test_a_server_that_cannot_be_fetched_fails_only_in_ci(tmp_path, ci, summary):
-    """This machine has no apt, and only one of the two etcd versions."""
+    """The copied project finds no apt-get, and only one of the two etcd versions."""
     shutil.copytree(TESTS.parent / "packaging", tmp_path / "packaging")
     (tmp_path / ".cache/etcd/3.5.30").mkdir(parents=True)
     (tmp_path / ".cache/etcd/3.5.30/etcd").touch()

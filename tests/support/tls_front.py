@@ -1,4 +1,4 @@
-"""Speaks TLS before a server that does not, as a proxy beside it would."""
+"""A proxy that terminates TLS in front of a plain TCP server."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ HOST = "127.0.0.1"
 
 @frozen
 class TlsFront:
-    """Where it listens, and whose certificate it has."""
+    """The port and the certificate files of a running TLS proxy."""
 
     port: int
     ca_file: str
     cert_file: str
-    """For the front and for its clients."""
+    """The certificate that both the proxy and its clients use."""
     key_file: str
 
     @property
@@ -63,13 +63,14 @@ class _Handler(socketserver.BaseRequestHandler):
         ):
             while True:
                 ready = select.select([client, server], [], [])[0]
-                for one, other in ((client, server), (server, client)):
-                    if one in ready:
-                        # As much as a TLS record holds: nothing is left where select can't see it.
-                        data = one.recv(65536)
+                for source, destination in ((client, server), (server, client)):
+                    if source in ready:
+                        # Read a whole TLS record, because select cannot see data that ssl has
+                        # buffered.
+                        data = source.recv(65536)
                         if not data:
                             return
-                        other.sendall(data)
+                        destination.sendall(data)
 
 
 @contextmanager
@@ -80,19 +81,22 @@ def tls_front(
     anybody: bool = False,
     places: Sequence[str] = (HOST, "localhost"),
 ) -> Iterator[TlsFront]:
-    """Before the server at `address` (host:port); it answers only who has its certificate, or
-    `anybody`.  The certificate is for `places`."""
-    names = [str(folder / f"front-{name}") for name in ("ca.crt", "ca.key", "own.crt", "own.key")]
+    """Run a TLS proxy for the server at `address` (host:port).
+
+    Its certificate is valid for the hosts in `places`.  It requires a client certificate, unless
+    `anybody` is set.
+    """
+    paths = [str(folder / f"front-{name}") for name in ("ca.crt", "ca.key", "own.crt", "own.key")]
     now = time.time()
-    made, key = new_authority(now - DAY, now + DAY), new_key()
-    Path(names[0]).write_bytes(made.certificate)
-    Path(names[1]).write_bytes(made.key)
+    ca, key = new_authority(now - DAY, now + DAY), new_key()
+    Path(paths[0]).write_bytes(ca.certificate)
+    Path(paths[1]).write_bytes(ca.key)
     contents = scheduler_contents(hosts=places, now=now, lifetime=DAY)
-    Path(names[2]).write_bytes(Authority.read(*names[:2]).sign(public_pem(key), contents))
-    Path(names[3]).write_bytes(private_pem(key))
+    Path(paths[2]).write_bytes(Authority.read(*paths[:2]).sign(public_pem(key), contents))
+    Path(paths[3]).write_bytes(private_pem(key))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(names[2], names[3])
-    context.load_verify_locations(names[0])
+    context.load_cert_chain(paths[2], paths[3])
+    context.load_verify_locations(paths[0])
     context.verify_mode = ssl.CERT_NONE if anybody else ssl.CERT_REQUIRED
     host, _, port = address.rpartition(":")
     with _Server((HOST, 0), _Handler) as server:
@@ -100,7 +104,7 @@ def tls_front(
         thread = threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True)
         thread.start()
         try:
-            yield TlsFront(server.server_address[1], names[0], names[2], names[3])
+            yield TlsFront(server.server_address[1], paths[0], paths[2], paths[3])
         finally:
             server.shutdown()
             thread.join()

@@ -1,4 +1,4 @@
-"""How long tests wait, and how they fail when the time is over."""
+"""The tests' common timeout, and a function that waits for a condition."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ from collections.abc import Callable
 from typing import Any
 
 LIMIT = 90.0
-"""Seconds that anything may take on a busy machine.  Long: it costs nothing when all is well."""
+"""The timeout of any wait, in seconds.
+
+It is long for busy machines, and delays no passing test.
+"""
 
 
 class TimedOut(AssertionError):
-    """What a test waited for did not happen in time.  See `flaky.py` for what follows."""
+    """A test's wait timed out.  `flaky.py` may retry the test."""
 
 
 def until(
@@ -20,16 +23,18 @@ def until(
     pause: float = 0.02,
     ignoring: tuple[type[Exception], ...] = (),
 ) -> Any:
-    """The first true value of `condition()`, which is called again after `pause` seconds, also
-    when it raises one of `ignoring`.  Raises TimedOut after LIMIT."""
+    """Poll `condition` every `pause` seconds, and return its first true value.
+
+    Exceptions in `ignoring` count as false.  Raises TimedOut after LIMIT.
+    """
     deadline = time.monotonic() + LIMIT
     while True:
-        said = ""
+        last_error = ""
         try:
             if value := condition():
                 return value
         except ignoring as error:
-            said = f": {error!r}"
+            last_error = f": {error!r}"
         if time.monotonic() > deadline:
-            raise TimedOut(f"{what or condition}: not within {LIMIT:g} s{said}")
+            raise TimedOut(f"{what or condition}: not within {LIMIT:g} s{last_error}")
         time.sleep(pause)
