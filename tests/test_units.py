@@ -23,13 +23,13 @@ from etcdmesos import units
         ("1H", 3600.0),
     ],
 )
-def test_a_time(text: str, seconds: float) -> None:
-    """As Go, Mesos and people write it; without a unit, seconds."""
+def test_durations_are_parsed_in_go_mesos_and_everyday_notation(text: str, seconds: float) -> None:
+    """The default unit is seconds."""
     assert units.seconds(text) == pytest.approx(seconds)
 
 
 def test_a_number_alone_is_in_the_units_of_its_flag() -> None:
-    """So that what a script says goes on meaning the same."""
+    """Existing scripts with bare numbers keep their meaning."""
     assert units.seconds("2", "h") == 7200.0
     assert units.size("2", "mib") == units.size("2MB", "b") == 2 * 1024 * 1024
 
@@ -37,8 +37,8 @@ def test_a_number_alone_is_in_the_units_of_its_flag() -> None:
 @pytest.mark.parametrize(
     "text", ["", "h", "5M", "1M30s", "1h30", "5 fortnights", "nan", "٣", "٣s", "1,5h"]
 )
-def test_what_is_no_time(text: str) -> None:
-    """A capital M might be months; nothing is guessed."""
+def test_an_invalid_or_ambiguous_duration_is_refused(text: str) -> None:
+    """A capital M could mean minutes or months."""
     with pytest.raises(
         ValueError, match="is not a time: use a number of seconds, or add a unit as in 30s"
     ):
@@ -46,8 +46,8 @@ def test_what_is_no_time(text: str) -> None:
 
 
 @given(st.sampled_from([0.1, 0.5, 1.0]) | st.integers(0, 10_000_000).map(float))
-def test_what_is_shown_is_read_as_the_same(seconds: float) -> None:
-    """Defaults are shown so in -help."""
+def test_a_formatted_duration_parses_to_the_same_value(seconds: float) -> None:
+    """-help shows defaults in this format."""
     assert units.seconds(units.format_in_whole_unit(seconds)) == seconds
 
 
@@ -60,12 +60,11 @@ def test_what_is_shown_is_read_as_the_same(seconds: float) -> None:
         (1795381200, "2026-11-22T21:00:00Z"),
     ],
 )
-def test_a_moment_is_in_utc_and_whole_seconds(moment, text):
-    """Leap days too."""
+def test_iso_formats_a_time_in_utc_with_whole_seconds(moment, text):
     assert units.iso(moment) == text
 
 
 @given(st.floats(allow_nan=False, allow_infinity=False))
-def test_whatever_a_manifest_says_can_be_shown(moment):
-    """Backups are listed though one of them has a date that is none."""
+def test_iso_formats_any_finite_time(moment):
+    """Backups must be listed even if one manifest has an absurd date."""
     assert "0001-01-01T00:00:00Z" <= units.iso(moment) <= "9999-12-31T23:59:59Z"

@@ -48,7 +48,7 @@ class Etcd:
         self.users, self.up, self.watches = Users(1, False), True, []
         self.sends = True
         self.ttls = {}
-        """Of the leases for which it answers: one batch at each look."""
+        """The TTL of each lease that this etcd reports.  Each `look` fetches one batch."""
 
     @property
     def revision(self):
@@ -84,7 +84,7 @@ class Watch:
 
 
 class Folder(DirectoryTarget):
-    """One that can be unmounted."""
+    """A backup target that is unreachable while `gone` is set."""
 
     gone = False
 
@@ -95,6 +95,8 @@ class Folder(DirectoryTarget):
 
 
 class Site:
+    """An etcd, a backup target and a follower that share a virtual clock."""
+
     def __init__(self, folder: Path, public_keys=(), **options):
         self.public_keys = public_keys
         self.folder, self.options, self.target = folder, options, Folder(folder)
@@ -191,7 +193,7 @@ class Site:
         return plan_restore(self.repository(), Request(source=source))
 
     def restorable(self, backup=None, etcd=None, keys=age.NO_KEYS):
-        """The revision that the target alone restores; what it has must be etcd's history."""
+        """Return the last restorable revision, after comparing the log with etcd's history."""
         backup = backup or self.backups[0]
         log = self.repository(keys).log_of_cluster(backup.cluster_id)
         last = log.last_reachable_revision(backup.revision)
@@ -224,7 +226,7 @@ def test_every_write_is_stored_within_the_interval(site):
         site.run(TICK, writes_per_tick=2)
         written.append(site.etcd.revision)
         if len(written) > 32:
-            assert site.restorable() >= written[-33]  # of eight seconds ago
+            assert site.restorable() >= written[-33]  # the revision eight seconds ago
     assert len(site.segments()) <= 12
     assert site.requests == 0
 
@@ -235,7 +237,7 @@ def test_an_idle_cluster_stores_six_empty_segments_an_hour(site):
     assert sum(one.stat().st_size for one in site.segments()) < 2000
 
 
-def test_what_was_read_is_stored_at_once_when_the_members_are_gone(site):
+def test_buffered_changes_are_stored_at_once_when_etcd_goes_down(site):
     site.run(2, writes_per_tick=1)
     site.run(1)
     site.etcd.up = False
@@ -243,7 +245,7 @@ def test_what_was_read_is_stored_at_once_when_the_members_are_gone(site):
     assert site.restorable() == site.etcd.revision
 
 
-def test_a_scheduler_that_ends_stores_the_rest(site):
+def test_an_exiting_scheduler_stores_its_buffered_changes(site):
     site.write(3)
     site.following.store_remaining()
     assert site.restorable() == site.etcd.revision
@@ -262,7 +264,7 @@ def test_a_backup_does_not_need_the_folder_of_the_one_before(site):
     assert site.requests == 0
 
 
-def test_the_next_scheduler_reads_what_the_last_one_had_not_stored(site):
+def test_the_next_scheduler_rereads_changes_that_were_not_stored(site):
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
     site.serving_from = site.now + 3  # members answer before a probe has shown a quorum
@@ -309,7 +311,7 @@ def test_revisions_that_cannot_be_read_lead_to_one_new_backup(site, cause):
     assert site.follower.phase == "following"
 
 
-def test_a_gap_that_the_follower_left_is_not_taken_for_a_missing_segment(site):
+def test_a_marked_gap_is_not_mistaken_for_a_missing_segment(site):
     """The cluster may be lost before the new backup is complete."""
     site.run(9, writes_per_tick=1)
     site.run(10)
@@ -322,7 +324,7 @@ def test_a_gap_that_the_follower_left_is_not_taken_for_a_missing_segment(site):
     for one in site.segments():
         if one.name.startswith(resumed.name.partition("-")[0]):
             one.unlink()
-    assert site.plan(Source()).revision > before  # which names the missing one
+    assert site.plan(Source()).revision > before  # now the gap counts as a missing segment
 
 
 def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
@@ -409,7 +411,7 @@ def test_the_old_cluster_is_stored_to_its_end_after_a_restore(site):
     assert site.restorable() == site.etcd.revision
 
 
-def test_the_closed_mark_is_set_and_taken_back(site):
+def test_the_closed_mark_is_set_on_close_and_cleared_on_reopen(site):
     def closed():
         return site.stored_log().windows()[-1].closed
 
@@ -459,14 +461,14 @@ def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
     assert site.plan(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
 
 
-def test_a_closing_cluster_requests_backups_often_but_not_without_a_pause(site):
+def test_backup_requests_of_a_closing_cluster_are_frequent_but_limited(site):
     site.obliges, site.closed_at = False, site.etcd.revision
     site.etcd.users = Users(2, True)
     site.run(60)
     assert 10 <= site.requests <= 13
 
 
-# What a watch does not report
+# Data that a watch does not report
 
 
 def stored_ttls(site, revision):
@@ -476,7 +478,7 @@ def stored_ttls(site, revision):
 
 @pytest.mark.parametrize("writes", [0, 1])
 def test_late_ttls_are_restored_from_later_segments(site, writes):
-    """The answers take 30 s, and continue with another watch and after another backup."""
+    """Fetching the TTLs takes 30 s, and continues across a new watch and a new backup."""
     site.etcd.ttls = {lease: 1000 + lease for lease in range(1, 3001)}
     site.write(leases=site.etcd.ttls)
     site.run(10, writes)
@@ -520,7 +522,7 @@ def test_unknown_users_need_a_backup_only_once_they_are_known_again(site):
 
 
 def moments(site, seconds, every=4):
-    """Writes for so long.  Returns the revision at some true times."""
+    """Write for `seconds`, and return a map from true Unix times to the revision at each."""
     found = {}
     for _ in range(round(seconds / every)):
         site.write()
@@ -530,7 +532,7 @@ def moments(site, seconds, every=4):
 
 
 def restored(site, wanted):
-    """The revision that each of these times gives, unless it is refused."""
+    """Return the revision that each time in `wanted` restores, omitting refused times."""
     found, repository = {}, site.repository()
     for time in wanted:
         with suppress(NoSuchBackup):
@@ -544,7 +546,7 @@ STEPS = pytest.mark.parametrize("step", [7200, 30, -30, -7200])
 
 
 @STEPS
-def test_a_brief_clock_step_changes_no_time(site, step):
+def test_a_brief_clock_step_does_not_shift_restore_times(site, step):
     wanted = moments(site, 40)
     site.clock_error = step
     wanted |= moments(site, 12)

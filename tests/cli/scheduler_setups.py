@@ -1,4 +1,4 @@
-"""What the scheduler's program makes of a command line, before it starts anything."""
+"""Parses a scheduler command line into its setup or config, without starting anything."""
 
 from etcdmesos.cli import flags, scheduler_flags
 from etcdmesos.config.scheduler import SchedulerConfig

@@ -22,7 +22,7 @@ ARTIFACTS = evolve(make.artifacts(etcd_version="3.5.30"), executor_uri="http://1
 
 
 def test_the_dry_run_asks_for_a_confirmation_once_authentication_is_enabled(tmp_path: Path) -> None:
-    """Credentials alone do not mean that it is."""
+    """Having credentials does not mean that authentication is enabled."""
     with etcd_cluster("3.4.23", 1, tmp_path) as cluster:
         url = cluster.members[0].client_url
 

@@ -1,4 +1,4 @@
-"""The flags of backups, and what is wrong with them."""
+"""Parsing and validation of the backup and restore flags."""
 
 from __future__ import annotations
 
@@ -24,12 +24,11 @@ def settings(*arguments: str) -> object:
     return setup_of(["-master=m:5050", *arguments]).backups.settings
 
 
-def test_without_an_address_none_are_taken() -> None:
+def test_backups_are_off_without_a_backup_url() -> None:
     assert settings() is None
 
 
-def test_what_is_said_is_what_the_core_is_told(tmp_path: Path) -> None:
-    """But for the secrets, which it does not need."""
+def test_backup_flags_reach_the_settings_without_the_credentials(tmp_path: Path) -> None:
     (tmp_path / "s3").write_text("KEY:planted\n")
     found = settings(
         "-backup-url=s3://bucket/x/",
@@ -43,10 +42,10 @@ def test_what_is_said_is_what_the_core_is_told(tmp_path: Path) -> None:
     assert getattr(found, "keep", None) == Keep(count=3, seconds=172800.0)
 
 
-def test_executors_are_told_of_the_proxy_but_of_no_password(
+def test_executors_inherit_the_proxy_unless_its_url_has_a_password(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """What a task is launched with can be read by everybody."""
+    """A task's environment is not secret."""
     for name in ("https_proxy", "no_proxy"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy:3128")
@@ -77,7 +76,9 @@ def test_executors_are_told_of_the_proxy_but_of_no_password(
         (["-backup-keep=0"], "the newest backup is always kept"),
     ],
 )
-def test_what_cannot_be_is_refused_in_one_line(arguments: list[str], says: str) -> None:
+def test_invalid_backup_flags_are_refused_without_showing_secrets(
+    arguments: list[str], says: str
+) -> None:
     with pytest.raises(BadUsage) as caught:
         settings(*arguments)
     assert says in str(caught.value)
@@ -110,13 +111,13 @@ def test_what_cannot_be_is_refused_in_one_line(arguments: list[str], says: str) 
         (["release", "etcd-2"], "this command needs the token"),
     ],
 )
-def test_what_ctl_cannot_do_is_refused_in_one_line(arguments: list[str], says: str) -> None:
+def test_invalid_backup_and_restore_commands_are_refused(arguments: list[str], says: str) -> None:
     with pytest.raises(BadUsage) as caught:
         ctl.run(arguments, {})
     assert says in str(caught.value)
 
 
-def test_without_a_scheduler_it_must_be_told_where_backups_are() -> None:
+def test_verify_asks_for_the_backup_url_if_no_scheduler_responds() -> None:
     with pytest.raises(NoAnswer, match="set -backup-url and -cluster-name"):
         ctl.run(["backup", "verify", "-admin=127.0.0.1:1"], {})
 
@@ -125,18 +126,18 @@ def restoring(*arguments: str) -> RestoreSettings:
     return setup_of(["-master=m:5050", *arguments]).backups.restore
 
 
-def test_nothing_is_restored_without_being_asked() -> None:
+def test_nothing_is_restored_by_default() -> None:
     assert restoring() == RestoreSettings()
 
 
-def test_what_is_restored_is_what_the_core_is_told() -> None:
+def test_restore_flags_reach_the_settings() -> None:
     found = restoring("-backup-url=s3://b", "-restore-from=latest", "-restore-older")
     assert (found.source, found.older, found.automatic) == (Source(), True, False)
     assert restoring("-restore-from=file:///srv/x").source == Source(path="/srv/x")
     assert restoring("-backup-url=s3://b", "-restore-policy=auto").automatic
 
 
-def test_the_moment_of_a_new_cluster() -> None:
+def test_restore_at_sets_the_moment_only_together_with_restore_from() -> None:
     given = ("-backup-url=s3://b", "-restore-from=latest")
     assert restoring(*given, "-restore-at=7").source == Source(at=Moment(revision=7))
     assert restoring(*given, "-restore-at=").source == Source()
@@ -163,15 +164,17 @@ def test_the_moment_of_a_new_cluster() -> None:
         (["-restore-policy=never"], "'never' is not one of auto, manual"),
     ],
 )
-def test_what_cannot_be_restored_is_refused_in_one_line(arguments: list[str], says: str) -> None:
+def test_invalid_restore_flags_are_refused_without_showing_secrets(
+    arguments: list[str], says: str
+) -> None:
     with pytest.raises(BadUsage) as caught:
         restoring(*arguments)
     assert says in str(caught.value)
     assert "planted" not in str(caught.value)
 
 
-def test_credentials_are_shown_only_to_those_they_are_for(tmp_path: Path) -> None:
-    """Another address gets those of -backup-url where the same servers answer, or its own."""
+def test_backup_credentials_are_reused_only_for_the_same_server(tmp_path: Path) -> None:
+    """A source on another server needs -restore-credentials-file."""
     (tmp_path / "own").write_text("Bearer own\n")
     (tmp_path / "theirs").write_text("Bearer theirs\n")
     own = ["-backup-url=https://h/etcd", f"-backup-credentials-file={tmp_path}/own"]

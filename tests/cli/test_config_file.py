@@ -134,7 +134,7 @@ def test_an_error_names_the_line_and_no_secret(file, text, error):
     assert "hunter2" not in str(raised.value)
 
 
-def test_the_file_is_named_only_if_it_is_involved(file):
+def test_an_error_names_the_file_only_if_the_file_is_involved(file):
     file.write_text(f"{MASTER}restore-from: latest\ncluster-size: 3")
     with pytest.raises(BadUsage, match=r"^-adopt and .*s.yaml:2 sets restore-from\)$"):
         scheduler.run([f"-config={file}", "-adopt=http://127.0.0.1:1"])
@@ -142,7 +142,7 @@ def test_the_file_is_named_only_if_it_is_involved(file):
         scheduler.run([f"-config={file}", "-cluster-size=9"])
 
 
-def test_other_files_are_refused(parse, tmp_path):
+def test_huge_missing_binary_and_unrelated_files_are_refused(parse, tmp_path):
     for path, error in (("/dev/zero", "larger than"), (tmp_path / "none", "No such file")):
         with pytest.raises(BadUsage, match=error):
             scheduler.run([f"-config={path}"])

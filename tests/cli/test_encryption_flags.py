@@ -1,4 +1,4 @@
-"""The flags with the keys of encrypted backups, and what is wrong with them."""
+"""Parsing and validation of the key flags for encrypted backups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options for etcd, judged by the real one before any member gets them."""
+"""Options are tried on a real etcd before any member gets them."""
 
 from __future__ import annotations
 
@@ -44,17 +44,19 @@ def check(version: str, *options: str) -> None:
         ("--auth-token=sesame", "must be simple, or begin with jwt"),
     ],
 )
-def test_what_would_end_every_member(version: str, options: str, says: str) -> None:
-    """Otherwise they would fail by it, one after the other."""
+def test_options_that_keep_etcd_from_starting_are_refused(
+    version: str, options: str, says: str
+) -> None:
+    """Otherwise the members would fail one after the other."""
     with pytest.raises(BadUsage, match=says):
         check(version, *options.split())
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_what_etcd_starts_with(
+def test_valid_options_are_accepted_and_leave_no_files(
     version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also keys that only agents have, and whatever is in the environment; nothing is left."""
+    """Key files that exist only on agents, and ETCD_* variables, do not fail the trial."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("ETCD_ELECTION_TIMEOUT", "1")
     check(version)
@@ -65,8 +67,10 @@ def test_what_etcd_starts_with(
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("memory", [256, 2048, 65536])
-def test_what_a_member_gets_where_its_memory_is_enforced(version: str, memory: int) -> None:
-    """Its etcd takes it, and the writes that it keeps fit, however large they are."""
+def test_derived_raft_log_options_are_accepted_and_fit_the_memory_limit(
+    version: str, memory: int
+) -> None:
+    """The retained entries fit even if each has the maximum size of 1.5 MiB."""
     options = log_arguments(memory * MEBIBYTE, 0, version)
     check(version, *options)
     kept = sum(int(option.partition("=")[2]) for option in options)
@@ -118,8 +122,7 @@ def authority(tmp_path_factory) -> Authority:
 @pytest.mark.parametrize("version", VERSIONS)
 # Python's ssl module does not close a socket that the peer resets just before it is wrapped.
 @pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")
-def test_a_member_that_would_run_and_serve_nobody(version, authority) -> None:
-    """The options are named, and not what is beside them."""
+def test_an_option_that_keeps_a_member_from_serving_is_refused_by_name(version, authority) -> None:
     number = tuple(map(int, version.split(".")))
     for options, tls_identity, said in (
         (["--enable-grpc-gateway=false"], None, "not an etcd response"),
@@ -130,9 +133,13 @@ def test_a_member_that_would_run_and_serve_nobody(version, authority) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_member_as_it_will_be(version, authority, tmp_path, monkeypatch, caplog) -> None:
-    """With and without TLS; what is on agents alone is not missed here, and nothing is left.  A
-    member is asked at its own address, whatever host names are for clients."""
+def test_a_valid_member_passes_the_trial_with_and_without_tls(
+    version, authority, tmp_path, monkeypatch, caplog
+) -> None:
+    """Files that exist only on agents are not required, and no files are left behind.
+
+    The member is probed at its own address, whichever host names clients use.
+    """
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     number = tuple(map(int, version.split(".")))
     of_agents = "--auth-token=jwt,pub-key=/on/agents,sign-method=RS256"
@@ -144,24 +151,24 @@ def test_a_member_as_it_will_be(version, authority, tmp_path, monkeypatch, caplo
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
 
 
-def test_a_machine_without_room_for_a_trial_does_without(
+def test_the_trial_is_skipped_without_a_temporary_folder(
     authority, tmp_path, monkeypatch, caplog
 ) -> None:
-    """Members run elsewhere."""
+    """This is not an error, because members run on other machines."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     number = tuple(map(int, VERSIONS[-1].split(".")))
     etcd_trial.check_member(binary(VERSIONS[-1]), number, [], DERIVED, authority)
     assert [r.msg for r in caplog.records] == ["could not test etcd on this machine"]
 
 
-def test_an_etcd_given_by_a_relative_path() -> None:
-    """It is started in a folder of its own."""
+def test_the_trial_runs_an_etcd_with_a_relative_path() -> None:
+    """The trial starts etcd in another working directory."""
     etcd = Path(os.path.relpath(binary(VERSIONS[-1])))
     with pytest.raises(BadUsage, match="should be at least as 5 times"):
         etcd_trial.check_options(etcd, (3, 5, 30), ["--heartbeat-interval=500"], DERIVED)
 
 
-def test_requests_after_which_etcd_does_not_start_again() -> None:
+def test_a_request_limit_of_10_mib_is_refused_for_etcd_3_4() -> None:
     """3.4 writes entries of more than 10 MiB to its log, and refuses to read them."""
     check("3.5.30", f"--max-request-bytes={32 * MEBIBYTE}")
     check("3.4.23", f"--max-request-bytes={8 * MEBIBYTE}")
@@ -169,8 +176,8 @@ def test_requests_after_which_etcd_does_not_start_again() -> None:
         check("3.4.23", f"--max-request-bytes={10 * MEBIBYTE}")
 
 
-def test_requests_that_pass_the_members_alone() -> None:
-    """`etcd grpc-proxy` takes no more than gRPC does by default, and has no option for it."""
+def test_a_request_limit_above_that_of_grpc_proxy_gets_a_warning() -> None:
+    """`etcd grpc-proxy` has gRPC's default limit, and no option to raise it."""
     assert not etcd_trial.warnings(["--max-request-bytes=4194304"])
     (line,) = etcd_trial.warnings(["--max-request-bytes=4194305"])
     assert "-front=gateway" in line

@@ -1,4 +1,4 @@
-"""Flags as Go programs read them, and from the environment."""
+"""Parsing of Go-style flags, from the command line and from the environment."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ def parse(*arguments: str, **environment: str) -> dict[str, Any]:
     return f.parse("program", "Does things.", FLAGS, arguments, environment)
 
 
-def test_defaults() -> None:
-    """Without a word every flag has its default."""
+def test_unset_flags_have_their_defaults() -> None:
     assert parse() == {
         "master": "",
         "cluster_size": 3,
@@ -44,33 +43,32 @@ def test_defaults() -> None:
         ("--cluster-size", "5"),
     ],
 )
-def test_dashes_and_equals(arguments: tuple[str, ...]) -> None:
-    """One dash or two, `=` or a space: all the same."""
+def test_a_flag_takes_one_or_two_dashes_and_an_equals_sign_or_a_space(
+    arguments: tuple[str, ...],
+) -> None:
     assert parse(*arguments)["cluster_size"] == 5
 
 
 def test_an_underscore_is_part_of_a_name() -> None:
-    """`-log_dir` is the original's spelling."""
+    """The original etcd-mesos spells `-log_dir` this way."""
     assert parse("-log_dir=/x")["log_dir"] == "/x"
 
 
-def test_a_value_may_hold_anything() -> None:
-    """Equals signs, spaces, dashes and an empty value are values."""
+def test_a_value_may_be_empty_or_contain_equals_signs_spaces_and_dashes() -> None:
     assert parse("-master=a=b c --d")["master"] == "a=b c --d"
     assert parse("-master=")["master"] == ""
     assert parse("-option=--x=1")["option"] == ("--x=1",)
 
 
-def test_the_environment() -> None:
-    """Every flag has a variable: capitals, underscores, and a prefix of ours."""
+def test_flags_are_read_from_prefixed_environment_variables() -> None:
     values = parse(
         ETCD_MESOS_CLUSTER_SIZE="5", ETCD_MESOS_LOG_DIR="/y", ETCD_MESOS_SINGLE="false", OTHER="x"
     )
     assert (values["cluster_size"], values["log_dir"], values["single"]) == (5, "/y", False)
 
 
-def test_variables_out_of_a_file_as_people_save_it() -> None:
-    """`env $(cat FILE)` keeps CR, `docker run --env-file` quotation marks, too."""
+def test_quotes_and_whitespace_around_a_variables_value_are_stripped() -> None:
+    """`env $(cat FILE)` keeps CR, and `docker run --env-file` also keeps quotation marks."""
     values = parse(
         ETCD_MESOS_MASTER="m:5050\r",
         ETCD_MESOS_LOG_DIR='"/var/log/x" \r',
@@ -81,33 +79,28 @@ def test_variables_out_of_a_file_as_people_save_it() -> None:
     assert (values["option"], values["cluster_size"]) == (("a=1", "b=2"), 5)
 
 
-def test_the_command_line_wins() -> None:
-    """What is said twice is taken from the command line, even when the variable is bad."""
+def test_a_flag_overrides_its_variable_even_if_the_variable_is_invalid() -> None:
     assert parse("-cluster-size=1", ETCD_MESOS_CLUSTER_SIZE="many")["cluster_size"] == 1
 
 
-def test_the_last_one_wins() -> None:
-    """A flag given twice has its last value."""
+def test_a_flag_that_is_given_twice_has_its_last_value() -> None:
     assert parse("-cluster-size=1", "--cluster-size", "7")["cluster_size"] == 7
 
 
-def test_repeatable() -> None:
-    """Values of a repeatable flag add up, in order; in the environment they are separated by
-    spaces; the command line replaces those."""
+def test_a_repeatable_flag_collects_its_values_in_order() -> None:
+    """In a variable, spaces separate the values.  The command line replaces all of those."""
     assert parse("-option=a=1", "--option", "b=2")["option"] == ("a=1", "b=2")
     assert parse(ETCD_MESOS_OPTION="a=1  b=2")["option"] == ("a=1", "b=2")
     assert parse("-option=c=3", ETCD_MESOS_OPTION="a=1 b=2")["option"] == ("c=3",)
 
 
 @pytest.mark.parametrize("word", ["true", "True", "1", "t", "T"])
-def test_true(word: str) -> None:
-    """Go's words for true."""
+def test_go_spellings_of_true_are_accepted(word: str) -> None:
     assert parse(f"-single={word}")["single"] is True
 
 
 @pytest.mark.parametrize("word", ["false", "FALSE", "0", "f"])
-def test_false(word: str) -> None:
-    """Go's words for false."""
+def test_go_spellings_of_false_are_accepted(word: str) -> None:
     assert parse(f"-single={word}")["single"] is False
 
 
@@ -137,10 +130,9 @@ def test_a_boolean_alone_is_true() -> None:
         ((), {"ETCD_MESOS_SINGLE": ""}, "ETCD_MESOS_SINGLE: '' is neither true nor false"),
     ],
 )
-def test_a_mistake_is_one_line(
+def test_a_usage_error_is_one_line_that_names_the_flag_or_variable(
     arguments: tuple[str, ...], environment: dict[str, str], said: str
 ) -> None:
-    """Every mistake is BadUsage with one line that names the flag or the variable."""
     with pytest.raises(BadUsage) as caught:
         parse(*arguments, **environment)
     assert said in str(caught.value)
@@ -163,8 +155,8 @@ def test_help_lists_the_flags(word: str, capsys: pytest.CaptureFixture[str]) -> 
     assert "$ETCD_MESOS_CLUSTER_SIZE" in text
 
 
-def test_help_is_in_groups(capsys: pytest.CaptureFixture[str]) -> None:
-    """One heading each, wherever its flags stand; times are shown as they may be given."""
+def test_help_lists_flags_under_one_heading_per_group(capsys: pytest.CaptureFixture[str]) -> None:
+    """A default duration is shown in a form that the flag accepts."""
     flags = (
         *f.group("Cluster", f.Flag("size", f.whole_number, 3, "members")),
         *f.group("Times", f.Flag("timeout", f.duration, 240.0, "how long")),

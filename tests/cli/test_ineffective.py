@@ -1,4 +1,4 @@
-"""What does nothing is taken, and said."""
+"""Flags and variables that have no effect are accepted with a warning."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ def warnings(*arguments: str, **environment: str) -> list[str]:
     return flags.no_effect_warnings(scheduler_flags.FLAGS, values, environment)
 
 
-def test_the_command_line_of_the_original_is_taken() -> None:
-    """As its Dockerfile had it; one line says what does nothing."""
+def test_obsolete_flags_of_the_original_are_accepted_with_one_warning() -> None:
+    """The first command line is from the Dockerfile of the original etcd-mesos."""
     (line,) = warnings("-alsologtostderr=true", "-v=1", "-driver-port=0", "-reseed-timeout=240")
     assert line.startswith("-alsologtostderr, -v, -driver-port: ignored; the log goes to")
     (line,) = warnings("-logtostderr", "-vmodule", "x=2", "--stderrthreshold", "INFO")
@@ -21,8 +21,8 @@ def test_the_command_line_of_the_original_is_taken() -> None:
     assert warnings() == []
 
 
-def test_a_flag_without_the_one_that_it_needs() -> None:
-    """Nobody is to believe that there are backups, volumes or certificates."""
+def test_a_flag_without_its_prerequisite_gets_a_warning() -> None:
+    """Otherwise the operator would believe that there are backups, volumes or certificates."""
     assert warnings("-backup-keep=7d", "-volume-type=mount", "-certificate-domain=x.mesos") == [
         "-volume-type has no effect without -volume-size",
         "-certificate-domain has no effect without -ca-cert-file",
@@ -33,16 +33,16 @@ def test_a_flag_without_the_one_that_it_needs() -> None:
     assert line == "-backup-credentials-file has no effect without -backup-url or -restore-from"
 
 
-def test_credentials_are_for_restoring_too(tmp_path: Path) -> None:
-    """A cluster may be started from another one's backup, and have none itself."""
+def test_backup_credentials_with_only_restore_from_get_no_warning(tmp_path: Path) -> None:
+    """A cluster may start from another cluster's backup, and take no backups itself."""
     file = tmp_path / "s3"
     file.write_text("KEY:SECRET")
     file.chmod(0o600)
     assert warnings(f"-backup-credentials-file={file}", "-restore-from=s3://b/c/latest") == []
 
 
-def test_a_variable_that_nobody_reads() -> None:
-    """Is named, with the one that was meant, and never with its value."""
+def test_an_unknown_variable_gets_a_warning_that_omits_its_value() -> None:
+    """The warning suggests a similar name, if there is one."""
     misspelt, unknown, small = warnings(
         ETCD_MESOS_RESEED_TIMOUT="5m",
         ETCD_MESOS_SECRET="hush",

@@ -43,7 +43,7 @@ for text in ("one", "two", "three"):
 
 
 def logged(folder: Path, *line_format: str) -> list[str]:
-    """What the daemon says, on stderr as in its file."""
+    """Run the daemon and return its log lines, which must be equal on stderr and in the file."""
     command = [sys.executable, "-c", DAEMON, folder, *line_format]
     ended = subprocess.run(command, capture_output=True, check=True, timeout=60)
     kept = (folder / "daemon.log").read_text()
@@ -52,17 +52,17 @@ def logged(folder: Path, *line_format: str) -> list[str]:
 
 
 @pytest.mark.parametrize("line_format", [(), ("logfmt",), ("json",)])
-def test_each_entry_is_a_line_that_a_terminal_only_shows(
+def test_each_entry_is_one_line_without_control_characters(
     line_format: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """Also on stderr, which supervisors pass on."""
+    """This includes stderr, which supervisors forward."""
     lines = logged(tmp_path, *line_format)
     assert len(lines) == 3
     assert all(line.isprintable() for line in lines)
 
 
-def test_scripts_find_what_they_know(tmp_path: Path) -> None:
-    """Without -log-format lines are as they always were."""
+def test_the_default_log_format_is_stable(tmp_path: Path) -> None:
+    """Existing scripts parse it."""
     _, happened, _ = logged(tmp_path)
     assert re.fullmatch(
         r'at=\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z level=INFO where=x msg=phase said="it serves"',
@@ -70,14 +70,14 @@ def test_scripts_find_what_they_know(tmp_path: Path) -> None:
     )
 
 
-def test_logfmt_has_the_keys_of_the_field(tmp_path: Path) -> None:
+def test_logfmt_uses_the_conventional_keys(tmp_path: Path) -> None:
     _, happened, _ = logged(tmp_path, "logfmt")
     assert re.fullmatch(
         r'ts=\S+Z level=info logger=x event=phase msg="it serves" code=all_healthy', happened
     )
 
 
-def test_json_has_the_same_keys(tmp_path: Path) -> None:
+def test_json_has_the_same_keys_as_logfmt(tmp_path: Path) -> None:
     failed, happened, bug = map(json.loads, logged(tmp_path, "json"))
     assert (failed["level"], failed["msg"], failed["reason"]) == (
         "warn",
@@ -102,8 +102,8 @@ def test_any_formatter_prints_the_details_on_one_line(caplog: pytest.LogCaptureF
     assert (record.msg, record.disk, record.pathname) == ("upload failed", "a b", __file__)
 
 
-def test_what_is_waited_for_is_said_at_once_and_not_again_and_again() -> None:
-    """What passes while members start is not worth a line; what lasts is."""
+def test_a_wait_reason_is_logged_once_and_then_rate_limited() -> None:
+    """A starting member is logged only if it is still starting after MINOR_REASON_SECONDS."""
     waits = WaitLogLimiter()
     offers, backoff = Reason(Code.WAITING_FOR_OFFERS), Reason(Code.BOOTSTRAP_BACKOFF)
     starting = Reason(Code.MEMBER_STARTING, member="etcd-1")
@@ -115,23 +115,23 @@ def test_what_is_waited_for_is_said_at_once_and_not_again_and_again() -> None:
     assert waits.should_log([offers, starting], 701.0 + MINOR_REASON_SECONDS)
 
 
-def test_a_terminal_that_lacks_a_letter_gets_the_rest(monkeypatch):
-    """As where the locale is not UTF-8."""
+def test_characters_that_the_terminal_cannot_encode_are_replaced(monkeypatch):
+    """This happens if the locale is not UTF-8."""
     terminal = io.TextIOWrapper(io.BytesIO(), encoding="latin-1")
     monkeypatch.setattr(sys, "stdout", terminal)
     print_line("Zürich … 東京")
     assert terminal.buffer.getvalue().decode("latin-1") == "Zürich ? ??\n"
 
 
-def test_a_file_that_logrotate_moves_away_is_left_and_another_begun(tmp_path: Path) -> None:
-    """Without a signal; what follows would be in a file that is compressed and deleted soon."""
+def test_the_log_file_is_reopened_after_logrotate_moves_it(tmp_path: Path) -> None:
+    """No signal is needed.  Otherwise entries would go to a file that is soon deleted."""
     subprocess.run([sys.executable, "-c", MOVED], cwd=tmp_path, check=True, timeout=60)
     found = {path.name: path.read_text().split()[-1] for path in tmp_path.iterdir()}
     assert found == {"one.log": "msg=one", "two.log": "msg=two", "three.log": "msg=three"}
 
 
-def test_a_full_disk_costs_one_line_on_stderr(tmp_path: Path) -> None:
-    """And not a traceback for each entry: the journal may be on the same disk."""
+def test_a_full_disk_is_reported_once_on_stderr(tmp_path: Path) -> None:
+    """There is no traceback for each entry, because the journal may be on the same disk."""
     (tmp_path / "daemon.log").symlink_to("/dev/full")
     command = [sys.executable, "-c", MOVED.replace("os.rename", "print")]
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True, timeout=60)

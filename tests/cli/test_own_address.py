@@ -1,4 +1,4 @@
-"""Where the scheduler can be reached, as it finds out by itself."""
+"""How the scheduler chooses the addresses that it listens on and advertises."""
 
 from __future__ import annotations
 
@@ -17,12 +17,14 @@ from etcdmesos.daemons.scheduler.address_check import AddressCheck
 from etcdmesos.errors import BadUsage, Unavailable
 
 ROUTES = {"node1": "127.0.0.1", "node2": "10.0.0.5", "node3": "10.0.0.5"}
-"""Our address towards each host; Debian's /etc/hosts has the machine's own name at a loopback
-address."""
+"""The local address of the route to each host.
+
+Debian's /etc/hosts maps the machine's own name to a loopback address.
+"""
 
 
 class Routed(socket.socket):
-    """One that knows only these hosts, and sends nothing."""
+    """A socket that resolves only the hosts in ROUTES, and sends nothing."""
 
     def connect(self, address: Any) -> None:
         if address[0] not in ROUTES:
@@ -33,9 +35,11 @@ class Routed(socket.socket):
         return ROUTES[self.host], 0
 
 
-def test_its_address_is_one_that_others_reach(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without a master it looks towards ZooKeeper, whose first server may be this very machine, or
-    gone from DNS."""
+def test_an_address_that_is_not_loopback_is_preferred(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without a master, the route to ZooKeeper decides.
+
+    Its first server may be this machine, or may be missing from DNS.
+    """
     monkeypatch.setattr(socket, "socket", Routed)
     assert address_towards_any(["node1:2181", "gone:2181", "node2:2181"]) == "10.0.0.5"
     assert address_towards_any(["gone:2181", "node3:2181"]) == "10.0.0.5"
@@ -47,7 +51,7 @@ def test_its_address_is_one_that_others_reach(monkeypatch: pytest.MonkeyPatch) -
             address_towards_any([f"{malformed}:2181"])
 
 
-def test_it_may_have_ipv6_alone() -> None:
+def test_an_ipv6_peer_gives_an_ipv6_address() -> None:
     assert address_towards_any(["[::1]:2181"]) == "::1"
 
 
@@ -55,11 +59,13 @@ def test_it_may_have_ipv6_alone() -> None:
     ("given", "reached", "ends"),
     [("", "10.9.0.5", True), ("", "10.0.0.5", False), ("10.9.0.5", "10.9.0.5", False)],
 )
-def test_it_starts_again_if_the_first_master_is_on_another_network(
+def test_the_scheduler_stops_if_the_first_master_is_on_another_network(
     given: str, reached: str, ends: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a power cut it may be up before any master, and know ZooKeeper alone.  Who gave an
-    address meant it."""
+    """After a power cut, it may start before any master and guess its address from ZooKeeper.
+
+    A restart corrects the guess.  An explicit -address is never questioned.
+    """
     session = ZooKeeperSession(ZooKeeperUrl.parse("zk://127.0.0.1:1/mesos"))
     session.close()
     monkeypatch.setattr(socket, "socket", Routed)
@@ -76,8 +82,8 @@ def test_it_starts_again_if_the_first_master_is_on_another_network(
 @pytest.mark.parametrize(
     ("given", "told"), [("0.0.0.0", "127.0.0.1"), ("::", "127.0.0.1"), ("[::1]", "::1")]
 )
-def test_who_listens_on_all_addresses_tells_others_one(given: str, told: str) -> None:
-    """And IPv4 is among them."""
+def test_the_advertised_address_is_specific_and_accepts_connections(given: str, told: str) -> None:
+    """Listening on `::` includes IPv4."""
     config = SchedulerConfig(master="127.0.0.1:5050", address=given)
     addresses = choose_addresses(config, FixedMaster(config.master))
     assert addresses.advertised == told
@@ -85,8 +91,8 @@ def test_who_listens_on_all_addresses_tells_others_one(given: str, told: str) ->
         socket.create_connection((told, door.getsockname()[1])).close()
 
 
-def test_a_name_is_listened_on_where_agents_look_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They have IPv4, though its address of IPv6 comes first."""
+def test_listening_on_a_host_name_prefers_its_ipv4_address(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Agents use IPv4, even if the name resolves to an IPv6 address first."""
     found = [
         (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 0, 0, 0)),
         (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 0)),
@@ -96,8 +102,8 @@ def test_a_name_is_listened_on_where_agents_look_for_it(monkeypatch: pytest.Monk
         assert door.getsockname()[0] == "127.0.0.1"
 
 
-def test_a_name_server_that_is_late_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Status 1, so that the supervisor tries again, and not 2."""
+def test_a_temporary_dns_failure_is_a_retryable_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The exit status is 1 instead of 2, so the supervisor retries."""
 
     def late(*_: object, **__: object) -> None:
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")

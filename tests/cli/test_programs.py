@@ -1,4 +1,4 @@
-"""Where the programs of others are looked for."""
+"""How the binaries of etcd and its tools are found and archived."""
 
 from __future__ import annotations
 
@@ -19,21 +19,19 @@ def executable(path: Path) -> Path:
     return path
 
 
-def test_a_program_is_found_beside(tmp_path: Path) -> None:
-    """Without a flag the program beside ours is taken, then one on PATH."""
+def test_a_binary_is_found_next_to_the_running_program(tmp_path: Path) -> None:
     beside = executable(tmp_path / "etcd")
     assert programs.find_binary("etcd-bin", "", "etcd", tmp_path) == beside
 
 
 def test_a_program_is_found_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """PATH is searched when there is none beside ours."""
+    """PATH is searched if there is no such file next to the running program."""
     found = executable(tmp_path / "etcd")
     monkeypatch.setenv("PATH", f"{tmp_path / 'empty'}{os.pathsep}{tmp_path}")
     assert programs.find_binary("etcd-bin", "", "etcd", tmp_path / "elsewhere") == found
 
 
-def test_a_program_that_is_given_is_the_one(tmp_path: Path) -> None:
-    """A path that was given is not replaced by anything found elsewhere."""
+def test_a_wrong_explicit_path_is_refused_without_a_fallback(tmp_path: Path) -> None:
     executable(tmp_path / "etcd")
     with pytest.raises(BadUsage, match="-etcd-bin"):
         programs.find_binary("etcd-bin", str(tmp_path / "other"), "etcd", tmp_path)
@@ -41,8 +39,7 @@ def test_a_program_that_is_given_is_the_one(tmp_path: Path) -> None:
         programs.find_binary("etcd-bin", str(tmp_path), "etcd", tmp_path)
 
 
-def test_a_program_that_cannot_be_run(tmp_path: Path) -> None:
-    """An unreadable or not executable file is refused by its path."""
+def test_a_file_that_is_not_executable_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "etcd"
     file.write_text("x")
     file.chmod(0o644)
@@ -50,16 +47,17 @@ def test_a_program_that_cannot_be_run(tmp_path: Path) -> None:
         programs.find_binary("etcd-bin", str(file), "etcd", tmp_path)
 
 
-def test_no_program_at_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is said where it was looked for."""
+def test_the_error_for_a_missing_binary_lists_the_searched_places(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BadUsage, match=f"file not found at {tmp_path}/etcd or on PATH"):
         programs.find_binary("etcd-bin", "", "etcd", tmp_path)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_what_cannot_restore_is_no_restorer(version: str, tmp_path: Path) -> None:
-    """Given, it is refused; found beside etcd, it is as if there were none."""
+def test_a_tool_that_cannot_restore_is_never_used(version: str, tmp_path: Path) -> None:
+    """It is refused if a flag names it, and ignored if it is found next to etcd."""
     name = "etcdutl" if version >= "3.5" else "etcdctl"
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
     etcd, tool = tmp_path / "etcd", executable(tmp_path / name)
@@ -70,28 +68,28 @@ def test_what_cannot_restore_is_no_restorer(version: str, tmp_path: Path) -> Non
     assert programs.find_restore_tool(etcd, release, **{flag: str(good)}) == good
 
 
-def test_a_slow_restorer_is_not_taken_for_none(
+def test_a_slow_restore_tool_is_an_error_instead_of_being_ignored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The scheduler ends and is started again, rather than do without reseeds until it ends."""
+    """The scheduler exits and is restarted, rather than running without the ability to reseed."""
     executable(tmp_path / "etcdutl").write_text("#!/bin/sh\nexec sleep 60\n")
     monkeypatch.setattr(programs, "VERSION_LIMIT", 0.2)
     with pytest.raises(Unavailable, match="is this machine overloaded"):
         programs.find_restore_tool(tmp_path / "etcd", (3, 5, 30), etcdutl_bin="")
 
 
-def test_the_etcd_of_members_is_kept_however_often_the_scheduler_is_upgraded(
+def test_the_previous_etcd_stays_archived_across_scheduler_upgrades(
     tmp_path: Path,
 ) -> None:
-    """Members go on with it after a power cut, and there is no way back to an older one."""
+    """Members that still use that etcd need it to restart after a power cut."""
 
     def starts_with(scheduler: int, etcd: int) -> list[str]:
-        """What there is of earlier starts, newest first."""
+        """Simulate a start, and return the etcd of each earlier archive, newest first."""
         files = {"etcd": tmp_path / "etcd", "executor": tmp_path / "executor"}
         files["etcd"].write_text(f"{etcd}")
         files["executor"].write_text(f"{scheduler}")
         found = archive_programs(tmp_path / "kept", files)
-        for one in found:  # as if days lay between the starts
+        for one in found:  # age the archives, so that their order is unambiguous
             os.utime(one, ns=(0, one.stat().st_mtime_ns - 10**12))
         return [(one / "etcd").read_text() for one in found]
 

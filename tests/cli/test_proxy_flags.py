@@ -1,4 +1,4 @@
-"""The proxy's flags: what they mean, and what is refused with one line."""
+"""Parsing and validation of the proxy's flags."""
 
 from __future__ import annotations
 
@@ -29,18 +29,16 @@ def etcd_of_version(folder: Path, version: str) -> Path:
     return etcd
 
 
-def test_what_is_not_given() -> None:
-    """One cluster, this machine alone, and the front that etcd wants."""
+def test_by_default_the_proxy_serves_the_default_cluster_on_localhost() -> None:
     config = parse()
     assert config == ProxyConfig(master="m:5050")
     assert config.framework == "etcd-default"
     assert config.listen == ("127.0.0.1", 2379)
-    assert config.front_kind is None  # which depends on whether etcd has users
+    assert config.front_kind is None  # chosen later, depending on whether etcd has users
     assert config.admin_urls == ()
 
 
-def test_what_is_given() -> None:
-    """By flag or by environment."""
+def test_flags_and_variables_reach_the_config() -> None:
     config = parse(
         "-cluster-name=c",
         "-framework-name=other",
@@ -72,8 +70,7 @@ def test_what_is_given() -> None:
         ("-mesos-authentication-secret-file=/nonexistent", "-mesos-authentication-principal"),
     ],
 )
-def test_what_is_refused(flag: str, says: str) -> None:
-    """In one line that names the flag."""
+def test_invalid_flags_are_refused_with_a_usage_error(flag: str, says: str) -> None:
     with pytest.raises(BadUsage, match=says):
         parse(flag)
 
@@ -82,20 +79,20 @@ def test_what_is_refused(flag: str, says: str) -> None:
     ("settings", "says"),
     [({"front": "nginx"}, "front must be one of"), ({"admin_urls": "host"}, "must be a tuple")],
 )
-def test_a_config_rejects_what_no_flag_can_contain(settings: dict[str, str], says: str) -> None:
+def test_the_config_validates_values_that_bypass_the_flag_parser(
+    settings: dict[str, str], says: str
+) -> None:
     with pytest.raises(BadUsage, match=says):
         ProxyConfig(master="m:5050", **settings)
 
 
-def test_the_old_proxy_ended_with_3_6(tmp_path: Path) -> None:
-    """It is said what to take instead."""
+def test_the_v2_proxy_is_refused_with_etcd_3_6(tmp_path: Path) -> None:
     config = parse("-front=v2-proxy", f"-etcd-bin={etcd_of_version(tmp_path, '3.6.0')}")
     with pytest.raises(BadUsage, match=r"not available in etcd 3\.6 and newer; use gateway"):
         Proxy(config)
 
 
-def test_a_front_at_every_address_names_its_host(tmp_path: Path) -> None:
-    """Clients are told an address that leads here."""
+def test_a_front_on_a_wildcard_address_advertises_a_specific_host(tmp_path: Path) -> None:
     config = parse("-front=gateway", "-listen-client-urls=http://0.0.0.0:4001")
     front = fronts.describe(config, etcd_of_version(tmp_path, "3.5.30"))
     assert front.listen == "0.0.0.0:4001"
@@ -103,10 +100,10 @@ def test_a_front_at_every_address_names_its_host(tmp_path: Path) -> None:
     assert not front.advertise.startswith("0.0.0.0")
 
 
-def test_a_read_only_machine_wants_a_folder_for_the_front(
+def test_an_unusable_temporary_folder_asks_for_the_data_dir_flag(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """And is told so in a line; a full disk may pass, so a supervisor is to try again."""
+    """The error is retryable, because a cause such as a full disk may be temporary."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     with (
         pytest.raises(Unavailable, match=r"No such file.*: set -data-dir"),

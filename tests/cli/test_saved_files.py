@@ -1,4 +1,4 @@
-"""Certificates and keys as people and their tools save them, and authorities of all kinds."""
+"""Reading certificates, keys and secrets in the formats that tools save, and unusual CAs."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ SAVED = {
 
 
 def parse(folder: Path, certificate: bytes, key: bytes):
-    """The scheduler's flags with such an authority."""
+    """Save a CA's certificate and key, and return the scheduler's setup with that CA."""
     (folder / "ca.crt").write_bytes(certificate)
     (folder / "ca.key").write_bytes(key)
     files = (f"-ca-cert-file={folder}/ca.crt", f"-ca-key-file={folder}/ca.key")
@@ -74,8 +74,8 @@ def parse(folder: Path, certificate: bytes, key: bytes):
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_an_authority_however_it_was_saved(tmp_path, how) -> None:
-    """What members are sent of it is its certificate, and not a letter more."""
+def test_a_ca_is_read_however_it_was_saved(tmp_path, how) -> None:
+    """Members get only its certificate, without the rest of the file."""
     authority = parse(
         tmp_path, SAVED[how](MADE.certificate), SAVED[how](MADE.key)
     ).certificates.authority
@@ -84,8 +84,8 @@ def test_an_authority_however_it_was_saved(tmp_path, how) -> None:
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_certificates_of_others_however_they_were_saved(tmp_path, how) -> None:
-    """Those of -mesos-ca-file, -zk-cert-file and the like."""
+def test_client_tls_files_are_read_however_they_were_saved(tmp_path, how) -> None:
+    """These are the files of -mesos-ca-file, -zk-cert-file and similar flags."""
     files = [str(tmp_path / name) for name in ("ca.crt", "own.crt", "own.key")]
     for path, content in zip(files, (MADE.certificate, MADE.certificate, MADE.key), strict=True):
         Path(path).write_bytes(SAVED[how](content))
@@ -97,8 +97,10 @@ def test_certificates_of_others_however_they_were_saved(tmp_path, how) -> None:
 @pytest.mark.parametrize(
     ("days", "said"), [(40.0, []), (30.0, ["expires"]), (-1.0, ["has expired"])]
 )
-def test_a_certificate_that_expires_is_told_in_time(tmp_path, caplog, days, said) -> None:
-    """Once a day, however often it is used and read; one of a year more than a month ahead."""
+def test_an_expiring_certificate_is_logged_once_however_often_it_is_used(
+    tmp_path, caplog, days, said
+) -> None:
+    """The warning is daily.  For a one-year certificate, it starts over a month ahead."""
     authority = parse(tmp_path, *still_good()).certificates.authority
     until = time.time() + days * DAY
     issued = authority.issue(client_contents("shop", until - 365 * DAY, 365 * DAY))
@@ -116,13 +118,13 @@ def test_a_certificate_that_expires_is_told_in_time(tmp_path, caplog, days, said
     ]
 
 
-def test_a_certificate_whose_times_lack_seconds(tmp_path, caplog) -> None:
-    """Nobody is reminded of it, but it can be used: etcd takes it, too."""
+def test_a_certificate_whose_times_lack_seconds_is_accepted(tmp_path, caplog) -> None:
+    """etcd accepts it too.  It gets no expiry warning."""
     whole = ssl.PEM_cert_to_DER_cert(MADE.certificate.decode())
     moment = rb"\x17\r(\d{10})\d\dZ"
     short = re.sub(moment, lambda found: b"\x17\x0b" + found[1] + b"Z", whole)
     short = short.replace(b"0\x1e\x17\x0b", b"0\x1a\x17\x0b")
-    for start in (2, 6):  # the lengths of the whole, and of what is signed
+    for start in (2, 6):  # the length fields of the certificate and its signed part
         length = int.from_bytes(short[start : start + 2]) - 4
         short = short[:start] + length.to_bytes(2) + short[start + 2 :]
     (tmp_path / "own.crt").write_text(ssl.DER_cert_to_PEM_cert(short))
@@ -138,8 +140,7 @@ def still_good() -> tuple[bytes, bytes]:
     return made.certificate, made.key
 
 
-def test_files_that_hold_something_else(tmp_path) -> None:
-    """It is said what they hold, and nothing of it is shown."""
+def test_a_ca_file_with_the_wrong_content_is_refused_with_the_reason(tmp_path) -> None:
     key = serialization.load_pem_private_key(MADE.key, None)
     password = serialization.BestAvailableEncryption(b"password")
     certificate = x509.load_pem_x509_certificate(MADE.certificate)
@@ -158,8 +159,7 @@ def test_files_that_hold_something_else(tmp_path) -> None:
             parse(tmp_path, MADE.certificate, key.private_bytes(encoding, style, password))
 
 
-def test_files_that_are_not_there(tmp_path) -> None:
-    """They are named, whichever it is."""
+def test_the_error_for_a_missing_key_file_names_the_flag_and_the_path(tmp_path) -> None:
     (tmp_path / "ca.crt").write_bytes(MADE.certificate)
     files = (f"-ca-cert-file={tmp_path}/ca.crt", f"-ca-key-file={tmp_path}/ca.key")
     with pytest.raises(BadUsage, match=r"^-ca-key-file=.*/ca\.key: No such file"):
@@ -175,7 +175,7 @@ def name(text: str) -> x509.Name:
 
 
 def authority(*extensions, days: tuple[int, int] = (-1, 30), above=None, key=None):
-    """(certificate, key) of one with these extensions, signed by itself or by the one above."""
+    """Return the certificate and key of a new CA, self-signed or signed by the CA `above`."""
     key = key or new_key()
     issuer, issuers_key = above or (None, key)
     builder = (
@@ -219,16 +219,15 @@ def constraints(*names: x509.GeneralName) -> x509.NameConstraints:
     ],
     ids=["servers alone", "clients alone", "no certificates", "names of a company"],
 )
-def test_an_authority_that_cannot_sign_for_members(tmp_path, extension, said) -> None:
-    """Otherwise members refuse each other for ever, and only their logs say why."""
+def test_a_ca_that_cannot_sign_for_members_is_refused(tmp_path, extension, said) -> None:
+    """Otherwise members would reject each other forever, and only their logs would say why."""
     certificate, key = authority(extension)
     with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*members would reject.*{said}"):
         parse(tmp_path, pem(certificate), private_pem(key))
 
 
-def test_an_authority_that_is_not_valid(tmp_path) -> None:
-    """Once it has expired another one is needed; before it begins, the clock may be wrong, and a
-    supervisor is to try again."""
+def test_a_ca_that_is_expired_or_not_yet_valid_is_refused(tmp_path) -> None:
+    """Only "not yet valid" is retryable, because the clock may be wrong."""
     certificate, key = authority(days=(-3, -1))
     with pytest.raises(BadUsage, match="has expired"):
         parse(tmp_path, pem(certificate), private_pem(key))
@@ -237,8 +236,8 @@ def test_an_authority_that_is_not_valid(tmp_path) -> None:
         parse(tmp_path, pem(certificate), private_pem(key))
 
 
-def test_an_authority_for_some_addresses_alone(tmp_path) -> None:
-    """No agent is known at the start; a member elsewhere is refused its certificate."""
+def test_a_ca_with_ip_constraints_accepts_only_members_in_its_range(tmp_path) -> None:
+    """The CA is accepted at startup, because no agent is known yet."""
     certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
     signing: Authority = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority
     signing.check_accepted(member("10.1.2.3"))
@@ -246,9 +245,12 @@ def test_an_authority_for_some_addresses_alone(tmp_path) -> None:
         signing.check_accepted(member("192.168.1.1"))
 
 
-def test_an_authority_for_members_alone(tmp_path) -> None:
-    """What it may not sign for is left out, as else nobody would accept the certificate: members
-    serve without their agent's name, and the admin interface at its addresses."""
+def test_names_that_the_ca_may_not_sign_are_omitted_from_certificates(tmp_path) -> None:
+    """Otherwise every peer would reject the certificate.
+
+    Members then serve without their agent's host name, and the admin interface only at its IP
+    addresses.
+    """
     certificate, key = authority(constraints(x509.DNSName("members.etcd-mesos")))
     signing = parse(tmp_path, pem(certificate), private_pem(key))
     said: queue.SimpleQueue[Event] = queue.SimpleQueue()
@@ -269,14 +271,14 @@ def test_an_authority_for_members_alone(tmp_path) -> None:
 
 
 def places(certificate: bytes) -> list[str]:
-    """Where its owner may serve."""
+    """Return the certificate's subject alternative names."""
     extensions = x509.load_pem_x509_certificate(certificate).extensions
     names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return [str(name.value) for name in names]
 
 
-def test_an_authority_that_was_renewed(tmp_path) -> None:
-    """Beside its certificate of before, with the same key."""
+def test_a_renewed_ca_certificate_is_preferred_to_the_expired_one(tmp_path) -> None:
+    """Both are in one file and have the same key."""
     certificate, key = authority(days=(-30, -1))
     renewed = authority(key=key)[0]
     signing = parse(
@@ -286,8 +288,8 @@ def test_an_authority_that_was_renewed(tmp_path) -> None:
 
 
 @pytest.mark.parametrize("with_the_top", [True, False])
-def test_an_authority_below_another_one(tmp_path, with_the_top) -> None:
-    """Who trusts the top alone accepts members, too: they show what is between."""
+def test_an_intermediate_ca_is_included_in_the_members_chain(tmp_path, with_the_top) -> None:
+    """Clients that trust only the root CA then accept the members too."""
     top = authority()
     certificate, key = authority(above=top)
     saved = pem(certificate) + (pem(top[0]) if with_the_top else b"")
@@ -297,8 +299,7 @@ def test_an_authority_below_another_one(tmp_path, with_the_top) -> None:
     assert isinstance(shown[0].public_key(), ec.EllipticCurvePublicKey)
 
 
-def test_the_flag_of_a_wrong_file_is_named(tmp_path) -> None:
-    """Of the three that belong together."""
+def test_the_error_for_a_bad_tls_key_names_the_flag_of_the_key(tmp_path) -> None:
     for file, content in (("ca.crt", MADE.certificate), ("other.key", private_pem(new_key()))):
         (tmp_path / file).write_bytes(content)
     given = (f"-mesos-ca-file={tmp_path}/ca.crt", f"-mesos-cert-file={tmp_path}/ca.crt")
@@ -318,7 +319,7 @@ def secret_file(folder: Path, content: str) -> Path:
     "content",
     ["# of the cluster\nroot:p#w\n", "\n  # old:one\n\nroot:p#w\n# root:other\n"],
 )
-def test_comments_are_no_part_of_a_user(tmp_path, content) -> None:
+def test_comments_in_a_credentials_file_are_ignored(tmp_path, content) -> None:
     """Otherwise the user would be called `# of the cluster`."""
     file = secret_file(tmp_path, content)
     setup = setup_of(["-master=m:1", f"-etcd-credentials-file={file}"])
@@ -326,8 +327,7 @@ def test_comments_are_no_part_of_a_user(tmp_path, content) -> None:
 
 
 @pytest.mark.parametrize("content", ["# root:pw", "# a\n# root:pw", "a:b\nc:d"])
-def test_a_user_that_is_none_or_two(tmp_path, content) -> None:
-    """It is refused, not guessed."""
+def test_a_credentials_file_with_no_user_or_two_users_is_refused(tmp_path, content) -> None:
     with pytest.raises(BadUsage, match=r"must contain user:password|is a comment"):
         setup_of(["-master=m:1", f"-etcd-credentials-file={secret_file(tmp_path, content)}"])
 
@@ -344,8 +344,7 @@ PRINCIPAL = "-mesos-authentication-principal=etcd"
         '{"credentials": [{"principal": "a"}, {"principal": "etcd", "secret": "#s3cret"}]}',
     ],
 )
-def test_a_secret_of_mesos_however_it_is_kept(tmp_path, content) -> None:
-    """Alone, or as Mesos' own programs want it."""
+def test_a_mesos_secret_is_read_plain_or_in_the_formats_of_mesos(tmp_path, content) -> None:
     file = f"-mesos-authentication-secret-file={secret_file(tmp_path, content)}"
     assert setup_of(["-master=m:1", PRINCIPAL, file]).master.credentials.secret == "#s3cret"
 
@@ -353,16 +352,16 @@ def test_a_secret_of_mesos_however_it_is_kept(tmp_path, content) -> None:
 @pytest.mark.parametrize(
     "content", ['{"principal": "a", "secret": "s3"}', "s3\ns3", "{}", "# s3\n#"]
 )
-def test_a_secret_that_is_somebody_elses(tmp_path, content) -> None:
-    """Mesos would refuse it for ever."""
+def test_a_file_without_exactly_one_secret_for_the_principal_is_refused(tmp_path, content) -> None:
+    """Mesos would reject every login."""
     file = f"-mesos-authentication-secret-file={secret_file(tmp_path, content)}"
     with pytest.raises(BadUsage, match=r"^-mesos-authentication-secret-file=") as refused:
         setup_of(["-master=m:1", PRINCIPAL, file])
     assert "s3" not in str(refused.value)
 
 
-def test_a_header_with_its_name(tmp_path) -> None:
-    """As it stands in what people copy."""
+def test_a_leading_authorization_header_name_is_stripped_from_a_secret(tmp_path) -> None:
+    """Operators often copy the whole header."""
     file = secret_file(tmp_path, "# for the store\nAuthorization: Bearer x\nBearer y\n")
     given = ["-master=m:1", "-backup-url=https://h/x", f"-backup-credentials-file={file}"]
     access = target_access(config_of(given))
@@ -371,9 +370,9 @@ def test_a_header_with_its_name(tmp_path) -> None:
 
 
 def certified(folder: Path, *, as_user: bool = False) -> list[str]:
-    """The flags of a proxy with a certificate of its own."""
-    authority = parse(folder, MADE.certificate, MADE.key).certificates.authority
-    issued = authority.issue(client_contents("shop", time.time(), DAY, as_user=as_user))
+    """Write a CA and a client certificate into `folder`, and return the proxy's flags for them."""
+    ca = parse(folder, MADE.certificate, MADE.key).certificates.authority
+    issued = ca.issue(client_contents("shop", time.time(), DAY, as_user=as_user))
     (folder / "own.crt").write_bytes(issued.certificate)
     (folder / "own.key").write_bytes(issued.key)
     files = {"ca-cert-file": "ca.crt", "cert-file": "own.crt", "key-file": "own.key"}
@@ -385,15 +384,15 @@ def read_by_proxy(arguments: list[str]) -> None:
     read_tls_files(to_config(ProxyConfig, values))
 
 
-def test_a_proxy_with_a_certificate_that_its_front_does_not_take(tmp_path) -> None:
-    """etcd would end at once, again and again."""
+def test_the_proxy_refuses_a_certificate_that_names_an_etcd_user(tmp_path) -> None:
+    """The etcd that is its front would exit at every start."""
     with pytest.raises(BadUsage, match=r"own\.crt: names the etcd user shop"):
         read_by_proxy(certified(tmp_path, as_user=True))
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_what_the_proxy_hands_to_etcd_is_what_etcd_can_read(tmp_path, how) -> None:
-    """Its front opens the files itself: notes and CR LF are nothing to it, all else is."""
+def test_the_proxy_accepts_only_tls_files_that_etcd_can_read(tmp_path, how) -> None:
+    """The front opens the files itself.  It tolerates notes and CR LF, but nothing else."""
     given = certified(tmp_path)
     read_by_proxy(given)
     (tmp_path / "ca.crt").write_bytes(SAVED[how](MADE.certificate))
@@ -407,8 +406,8 @@ def test_what_the_proxy_hands_to_etcd_is_what_etcd_can_read(tmp_path, how) -> No
 PROFILE = "[default]\naws_access_key_id = AKIA\naws_secret_access_key = a/b+c=\n"
 
 
-def test_credentials_as_the_tools_of_aws_keep_them(tmp_path) -> None:
-    """One profile is understood; of several, or with a token that ends soon, none is guessed."""
+def test_an_aws_credentials_file_with_one_profile_is_accepted(tmp_path) -> None:
+    """Several profiles are refused, and so is a session token, which would expire soon."""
     given = ["-master=m:1", "-backup-url=s3://b", f"-backup-credentials-file={tmp_path}/secret"]
     secret_file(tmp_path, PROFILE)
     access = target_access(config_of(given))
@@ -420,15 +419,14 @@ def test_credentials_as_the_tools_of_aws_keep_them(tmp_path) -> None:
             setup_of(given)
 
 
-def test_a_wrong_file_for_the_admin_interface(tmp_path) -> None:
-    """etcd-mesos-ctl names its flag."""
+def test_ctl_refuses_an_admin_ca_file_without_a_certificate(tmp_path) -> None:
     (tmp_path / "ca.key").write_bytes(MADE.key)
     with pytest.raises(BadUsage, match=r"^-admin-ca-file=.*ca\.key: holds no PEM certificate"):
         ctl.run(["status", f"-admin-ca-file={tmp_path}/ca.key"], {})
 
 
-def test_members_certificates_are_signed_by_a_clock_that_is_wrong(tmp_path) -> None:
-    """Their executors judge when they are good; for whom they are is judged before."""
+def test_signing_checks_a_members_address_but_tolerates_clock_skew(tmp_path) -> None:
+    """The executor checks the validity period."""
     certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
     said: queue.SimpleQueue[Event] = queue.SimpleQueue()
     signing = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority

@@ -1,4 +1,4 @@
-"""What the scheduler is told: every bad value is refused in one line, nothing is started."""
+"""The scheduler's flags.  Every bad value is refused in one line, before anything starts."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def settings(*arguments: str) -> Settings:
 
 
 def refused(*arguments: str) -> str:
-    """The one line that refuses `arguments`."""
+    """Return the error for `arguments`, which must be a single line."""
     with pytest.raises(BadUsage) as caught:
         settings(*arguments)
     line = str(caught.value)
@@ -46,8 +46,7 @@ def refused(*arguments: str) -> str:
     return line
 
 
-def test_the_seeds_own_invocation() -> None:
-    """The command of the seed's README is understood as it stands."""
+def test_the_command_from_the_original_readme_is_accepted() -> None:
     setup = setup_of(
         [
             "-log_dir=/var/log/etcd-mesos",
@@ -69,8 +68,7 @@ def test_the_seeds_own_invocation() -> None:
     )
 
 
-def test_the_documented_defaults() -> None:
-    """The defaults that design and original promise."""
+def test_the_defaults_are_the_documented_ones() -> None:
     setup = parse()
     assert (setup.config.admin_port, setup.config.artifact_port) == (23400, 12300)
     assert setup.config.failover_timeout_seconds == 7 * 24 * 3600
@@ -79,14 +77,13 @@ def test_the_documented_defaults() -> None:
     assert (made.cluster_size, made.single_instance_per_agent, made.refuse) == (3, True, 15)
 
 
-def test_a_framework_name_of_its_own() -> None:
-    """-framework-name overrides the one made from the cluster's."""
+def test_the_framework_name_flag_overrides_the_derived_name() -> None:
     assert settings("-cluster-name=x", "-framework-name=y").framework_name == "y"
 
 
 @pytest.mark.parametrize("flag", ["cluster-name", "framework-name"])
 @pytest.mark.parametrize("name", ["a/b", "../../etc", "a b", "a\nb", ".", "-x", "a" * 201])
-def test_a_name_that_would_be_a_path_or_a_line_of_its_own(flag: str, name: str) -> None:
+def test_unsafe_cluster_and_framework_names_are_refused(flag: str, name: str) -> None:
     """Names become folders, znodes, addresses and etcd's flags."""
     line = refused(f"-{flag}={name}")
     assert line.startswith(f"-{flag}")
@@ -108,10 +105,9 @@ def test_a_name_that_would_be_a_path_or_a_line_of_its_own(flag: str, name: str) 
         ("-reseed-policy=Proven", {"reseed_policy": "proven"}),
     ],
 )
-def test_what_can_mean_one_thing_alone_is_understood(
+def test_unambiguous_spellings_are_accepted_in_flags_and_variables(
     argument: str, means: dict[str, object]
 ) -> None:
-    """With units or without, on the command line and in the environment."""
     flag, _, value = argument.removeprefix("-").partition("=")
     variable = {f"ETCD_MESOS_{flag.replace('-', '_').upper()}": value}
     from_environment = setup_of([] if flag == "master" else [MASTER], variable)
@@ -120,14 +116,13 @@ def test_what_can_mean_one_thing_alone_is_understood(
 
 
 @pytest.mark.parametrize("master", ["nonsense:port", "127.0.0.1:99999", "https://x:port", "a/b"])
-def test_a_master_that_is_no_address(master: str) -> None:
-    """It is said of which flag, before anything is started."""
+def test_an_invalid_master_address_is_refused(master: str) -> None:
     assert refused(f"-master={master}").startswith("-master: ")
 
 
 @pytest.mark.parametrize("link", ["foo", "javascript:alert(1)", "ftp://x"])
-def test_a_link_that_is_no_web_address(link: str) -> None:
-    """Mesos shows it to people, who click on it."""
+def test_a_web_uri_that_is_not_http_is_refused(link: str) -> None:
+    """The Mesos UI shows it as a link."""
     assert "-framework-weburi" in refused(f"-framework-weburi={link}")
 
 
@@ -141,25 +136,28 @@ def test_a_link_that_is_no_web_address(link: str) -> None:
     ],
 )
 @pytest.mark.parametrize("content", ["", " \n\n"])
-def test_a_file_of_secrets_that_is_empty(
+def test_an_empty_secret_file_is_refused(
     flags: tuple[str, ...], content: str, tmp_path: Path
 ) -> None:
-    """Going on without any proof of who we are is not what was asked for."""
+    """The operator did not ask to run without credentials."""
     path = tmp_path / "secret"
     path.write_text(content)
     assert f"{path}: is empty" in refused(*(flag.format(path) for flag in flags))
 
 
-def test_the_user_is_the_present_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Tasks run as the user whose rights the scheduler has, unless told otherwise."""
+def test_the_task_user_defaults_to_the_user_of_the_scheduler_process(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("LOGNAME", "whoever-started-us")
     assert parse().task_user == pwd.getpwuid(os.getuid()).pw_name
     assert parse("-mesos-user=nobody").task_user == "nobody"
 
 
 @pytest.mark.parametrize("error", [KeyError("getpwuid(): uid not found: 4711"), OSError("no name")])
-def test_a_user_without_a_name(error: Exception, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Mesos knows accounts by name: one must be given.  Python raises the first before 3.13."""
+def test_mesos_user_is_required_if_the_uid_has_no_name(
+    error: Exception, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Mesos identifies accounts by name.  Python raises KeyError before 3.13."""
 
     def getuser() -> str:
         raise error
@@ -170,14 +168,16 @@ def test_a_user_without_a_name(error: Exception, monkeypatch: pytest.MonkeyPatch
     assert parse("-mesos-user=nobody").task_user == "nobody"
 
 
-def test_members_run_as_the_user() -> None:
-    """Each is launched as the one given now, whatever the framework was registered with."""
+def test_mesos_user_sets_the_user_of_member_tasks() -> None:
+    """This applies even if the framework was registered with another user."""
     assert settings("-mesos-user=nobody").task_user == "nobody"
 
 
 def test_the_failover_timeout_leaves_time_for_a_takeover() -> None:
-    """With less, Mesos would end the cluster at the first restart of the scheduler.  It is raised
-    and not refused: an upgrade that fails would let that very time pass."""
+    """With a shorter timeout, Mesos would kill the cluster when the scheduler restarts.
+
+    The value is raised instead of refused, because a failed upgrade would let it expire.
+    """
     persists = "-zk-framework-persist=file:///x"
     for given, used in (("0", 70.0), ("69", 70.0), ("70", 70.0), ("100", 100.0)):
         setup = parse(f"-failover-timeout-seconds={given}", persists)
@@ -190,16 +190,15 @@ def test_the_failover_timeout_leaves_time_for_a_takeover() -> None:
     assert failover_timeout(slow.config) == 120.0
 
 
-def test_a_member_is_silent_once_it_was_asked() -> None:
-    """Seldom asked, it is replaced later than -member-timeout says."""
+def test_the_member_timeout_is_raised_to_three_probe_intervals() -> None:
     flags_ = ("-probe-interval-seconds=30s", "-zk-framework-persist=file:///x")
     (line,) = warnings(parse(*flags_))
     assert line.startswith("-member-timeout=60 is raised to 90: ")
     assert warnings(parse(*flags_, "-member-timeout=90s")) == []
 
 
-def test_an_election_is_no_lost_quorum() -> None:
-    """Where etcd was told to take its time, a reseed waits for longer than that, and says so."""
+def test_the_reseed_timeout_is_raised_for_a_long_election_timeout() -> None:
+    """A slow election must not be mistaken for a loss of quorum."""
     slow = "-etcd-option=election-timeout=50000"
     for flags_, used in (((), 240.0), ((slow,), 250.0), ((slow, "-reseed-timeout=300"), 300.0)):
         assert settings(*flags_).reseed_timeout == used
@@ -221,11 +220,14 @@ def test_an_election_is_no_lost_quorum() -> None:
         ("node1", "node1", "", False),
     ],
 )
-def test_an_address_that_agents_cannot_reach(
+def test_a_loopback_address_gets_a_warning_unless_it_was_explicit(
     given: str, address: str, here: str, warns: bool
 ) -> None:
-    """With -master=localhost:5050 it is the one that leads there; Debian has a machine's own name
-    at 127.0.1.1.  Who gives such an address means it."""
+    """Agents cannot reach a loopback address.
+
+    It results from -master=localhost:5050, or from Debian mapping the machine's own name to
+    127.0.1.1.
+    """
     lines = loopback_warnings(given, address, here)
     assert ["-address" in line for line in lines] == [True] * warns
 
@@ -290,13 +292,11 @@ def test_an_address_that_agents_cannot_reach(
         ("-etcd-option=quota-backend-bytes=", "must be 1 to"),
     ],
 )
-def test_a_bad_value_is_one_line(argument: str, said: str) -> None:
-    """Each bad value is refused before anything starts, with the flag's name."""
+def test_a_bad_value_is_refused_in_one_line(argument: str, said: str) -> None:
     assert said in refused(argument)
 
 
-def test_one_operation_at_a_time() -> None:
-    """The operator's word is said for one thing; and it names the cluster as -cluster-name does."""
+def test_at_most_one_flag_selects_the_run_mode() -> None:
     assert "set only one of them" in refused("-cluster-name=x", "-uninstall=x", "-rebuild-record")
     assert settings().run_mode is RunMode.RUN
     assert settings("-rebuild-record").run_mode is RunMode.REBUILD
@@ -304,8 +304,7 @@ def test_one_operation_at_a_time() -> None:
     assert settings("-forget-cluster=default").run_mode is RunMode.FORGET
 
 
-def test_no_master() -> None:
-    """There is no default master."""
+def test_the_master_flag_is_required() -> None:
     with pytest.raises(BadUsage, match="-master is missing"):
         setup_of([])
 
@@ -338,25 +337,24 @@ def test_no_master() -> None:
     ],
 )
 @pytest.mark.parametrize("dashes", ["", "-", "--"])
-def test_options_that_are_ours(name: str, dashes: str) -> None:
-    """Identity, URLs, data directory and cluster are set by the framework, however spelt."""
+def test_etcd_options_that_the_framework_sets_are_refused(name: str, dashes: str) -> None:
     assert f"{name} is set by the framework" in refused(f"-etcd-option={dashes}{name}=x")
 
 
-def test_users_are_known_by_certificates_unless_that_is_switched_off() -> None:
-    """The one option about TLS that is left to the operator; members demand certificates anyway."""
+def test_client_cert_auth_can_only_be_switched_off() -> None:
+    """It is the only TLS option left to the operator.  Members still require certificates."""
     given = settings("-etcd-option=client-cert-auth=false")
     assert "--client-cert-auth=false" in given.etcd_options
     assert "is set by the framework" in refused("-etcd-option=client-cert-auth=true")
 
 
-def test_the_port_for_metrics_has_a_flag() -> None:
+def test_listen_metrics_urls_is_refused_in_favour_of_plain_metrics() -> None:
     """Mesos offers ports, so none can be chosen by hand."""
     assert "use -plain-metrics" in refused("-etcd-option=--listen-metrics-urls=http://0.0.0.0:1")
 
 
 def test_other_options_reach_etcd() -> None:
-    """What is the operator's business is handed on, in order, with two dashes."""
+    """They keep their order, and get two dashes."""
     made = settings("-etcd-option=snapshot-count=5000", "-etcd-option=--heartbeat-interval=50")
     assert made.etcd_options == ("--snapshot-count=5000", "--heartbeat-interval=50")
 
@@ -393,8 +391,7 @@ def test_a_disk_that_an_empty_member_would_exceed_is_refused(flags: str, says: s
     assert re.match(says, refused(*flags.split()))
 
 
-def test_a_quota_of_ones_own() -> None:
-    """The operator may ask for up to a quarter of the disk limit, and not for a byte more."""
+def test_a_custom_quota_may_be_at_most_a_quarter_of_the_disk_limit() -> None:
     most = 1024 * MIB
     option = "-etcd-option=quota-backend-bytes="
     assert settings(f"{option}{most}").quota_bytes == most
@@ -416,29 +413,28 @@ def test_a_quota_of_ones_own() -> None:
         ("90 minutes", "5400s"),
     ],
 )
-def test_how_long_history_is_kept(given: str, kept: str) -> None:
-    """As etcd reads it; unsaid, it is for the record to know."""
+def test_the_compaction_retention_is_converted_to_the_syntax_of_etcd(given: str, kept: str) -> None:
+    """Without the flag the setting is empty, and the record decides."""
     assert settings(f"-auto-compaction-retention={given}").auto_compaction == kept
     assert settings().auto_compaction == ""
 
 
 @pytest.mark.parametrize("given", ["300y", "-1h", "1h30", "h", "1ms", "٣", "9" * 12, "1M"])
-def test_what_etcd_takes_for_no_time(given: str) -> None:
-    """Or every member would end at its start."""
+def test_an_invalid_compaction_retention_is_refused(given: str) -> None:
+    """Otherwise every member would exit at startup."""
     assert "is neither 0 nor a time" in refused(f"-auto-compaction-retention={given}")
 
 
-def test_ones_own_options_for_auto_compaction_count() -> None:
-    """Nothing is added to them; and it is not said twice."""
+def test_custom_compaction_options_exclude_the_retention_flag() -> None:
+    """The framework then adds no compaction options of its own."""
     own = "-etcd-option=auto-compaction-mode=revision"
     made = settings(own, "-etcd-option=auto-compaction-retention=1000")
     assert made.auto_compaction == "0"
     assert "set only one" in refused(own, "-auto-compaction-retention=1h")
 
 
-def test_the_secret_comes_from_a_file(tmp_path: Path) -> None:
-    """The secret is read from its file, without the newline at its end, and is on no command
-    line."""
+def test_the_mesos_secret_is_read_from_a_file_without_the_final_newline(tmp_path: Path) -> None:
+    """This keeps it off the command line."""
     file = tmp_path / "secret"
     file.write_text("hush\n")
     setup = parse("-mesos-authentication-principal=p", f"-mesos-authentication-secret-file={file}")
@@ -457,7 +453,7 @@ def test_the_secret_comes_from_a_file(tmp_path: Path) -> None:
     ],
 )
 def test_a_secret_is_the_same_whatever_editor_saved_it(saved: bytes, tmp_path: Path) -> None:
-    """Marks, encodings, line ends and space around it are no part of a password."""
+    """A byte-order mark, line endings and surrounding spaces are not part of a password."""
     file = tmp_path / "secret"
     file.write_bytes(saved)
     setup = parse(f"-etcd-credentials-file={file}")
@@ -467,9 +463,9 @@ def test_a_secret_is_the_same_whatever_editor_saved_it(saved: bytes, tmp_path: P
 @pytest.mark.parametrize(
     "content", [None, b"\xff\xfe\xff", "hush".encode("utf-16-le"), "h\u00fcsh".encode("cp1252")]
 )
-def test_a_bad_secret_file_is_one_line(content: bytes | None, tmp_path: Path) -> None:
-    """A secret file that is not there, or is no text, is refused by name; nothing of it is
-    shown."""
+def test_a_missing_or_undecodable_secret_file_is_refused_by_name(
+    content: bytes | None, tmp_path: Path
+) -> None:
     file = tmp_path / "secret"
     if content is not None:
         file.write_bytes(content)
@@ -479,20 +475,19 @@ def test_a_bad_secret_file_is_one_line(content: bytes | None, tmp_path: Path) ->
 
 
 def test_an_even_size_is_allowed_and_warned_of() -> None:
-    """Four members survive no more failures than three; that is said, in one line."""
+    """Four members survive no more failures than three."""
     (line,) = warnings(parse("-cluster-size=4", "-zk-framework-persist=file:///x"))
     assert "-cluster-size=4 is even: it survives no more failures than -cluster-size=3" in line
     assert warnings(parse("-cluster-size=5", "-zk-framework-persist=file:///x")) == []
 
 
 def test_a_record_in_memory_is_warned_of_once() -> None:
-    """Without a place for the record a restart orphans the tasks: one warning."""
+    """Without a stored record, a restart orphans the tasks."""
     (line,) = warnings(parse())
     assert "-zk-framework-persist" in line
 
 
-def test_the_environment_sets_them_all() -> None:
-    """Every flag can come from the environment."""
+def test_flags_can_come_from_the_environment() -> None:
     parsed = flags.parse(
         [],
         {"ETCD_MESOS_MASTER": "m:1", "ETCD_MESOS_CLUSTER_NAME": "env", "ETCD_MESOS_LOG_DIR": "/l"},
@@ -500,8 +495,8 @@ def test_the_environment_sets_them_all() -> None:
     assert (parsed["master"], parsed["cluster_name"], parsed["log_dir"]) == ("m:1", "env", "/l")
 
 
-def test_constraints() -> None:
-    """Both forms, several times, and from the environment, where one variable holds them all."""
+def test_constraints_are_parsed_from_colon_and_json_forms() -> None:
+    """The flag can be repeated.  In the environment, one variable holds all constraints."""
     made = settings(
         "-constraints=hostname:LIKE:n.*,@zone:GROUP_BY:3", '-constraints=["a","UNIQUE"]'
     )
@@ -526,15 +521,14 @@ def test_constraints() -> None:
         ("rack:MAX_PER:none", "-constraints: rack:MAX_PER:none: MAX_PER needs a whole number"),
     ],
 )
-def test_bad_constraints_are_one_line(text: str, said: str) -> None:
-    """Refused before anything starts, by the flag or by the variable."""
+def test_bad_constraints_are_refused_in_the_flag_and_in_the_variable(text: str, said: str) -> None:
     assert said in refused(f"-constraints={text}")
     with pytest.raises(BadUsage, match="ETCD_MESOS_CONSTRAINTS: "):
         parse(ETCD_MESOS_CONSTRAINTS=text)
 
 
 def test_zookeeper_urls_are_read_and_masked(tmp_path: Path) -> None:
-    """What is shown and logged holds no password; one in a URL is warned of, a file keeps it."""
+    """A password in a URL also gets a warning, because it belongs in a file."""
     setup = parse("-master=zk://me:secret-1@h1/mesos", "-zk-framework-persist=zk://h1,h2/etcd")
     assert setup.master.master == "zk://me:***@h1:2181/mesos"
     assert setup.master.zookeeper.password == "secret-1"
@@ -545,8 +539,7 @@ def test_zookeeper_urls_are_read_and_masked(tmp_path: Path) -> None:
     assert "secret-1" not in line
 
 
-def test_a_record_that_anybody_may_overwrite_is_warned_of() -> None:
-    """Once; with credentials, or a record on disk, it is not so."""
+def test_a_zookeeper_record_without_credentials_gets_a_warning() -> None:
     (line,) = warnings(parse("-zk-framework-persist=zk://zk1/etcd"))
     assert line.startswith(
         "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite"
@@ -554,7 +547,7 @@ def test_a_record_that_anybody_may_overwrite_is_warned_of() -> None:
 
 
 def test_zookeeper_credentials_come_from_a_file(tmp_path: Path) -> None:
-    """They are for every zk:// URL that brings none."""
+    """They apply to every zk:// URL that has none of its own."""
     file = tmp_path / "credentials"
     file.write_text("me:se:cret\n")
     setup = parse(
@@ -571,8 +564,7 @@ def test_zookeeper_credentials_come_from_a_file(tmp_path: Path) -> None:
     assert "no colon" not in str(caught.value)
 
 
-def test_a_user_at_etcd(tmp_path: Path) -> None:
-    """As editors of all kinds leave it, and as it is when it is asked for."""
+def test_etcd_credentials_are_read_from_their_file_at_each_use(tmp_path: Path) -> None:
     file = tmp_path / "user"
     file.write_bytes(b"\xef\xbb\xbfroot:with:colon\r\n\r\n")
     setup = parse(f"-etcd-credentials-file={file}")
@@ -582,8 +574,7 @@ def test_a_user_at_etcd(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", ["root", "root:", ":secret", "root:secret\nmore"])
-def test_a_user_at_etcd_that_is_none(content: str, tmp_path: Path) -> None:
-    """It is refused at the start, and not shown."""
+def test_malformed_etcd_credentials_are_refused_and_not_shown(content: str, tmp_path: Path) -> None:
     file = tmp_path / "user"
     file.write_text(content)
     line = refused(f"-etcd-credentials-file={file}")
@@ -599,13 +590,12 @@ def test_a_user_at_etcd_that_is_none(content: str, tmp_path: Path) -> None:
         (("-zk-cert-file=x", "-zk-key-file=y"), "-zk-cert-file needs -zk-ca-file"),
     ],
 )
-def test_files_for_tls_that_cannot_be_meant(flags: tuple[str, ...], said: str) -> None:
-    """Said before anything is started."""
+def test_invalid_zookeeper_tls_flags_are_refused(flags: tuple[str, ...], said: str) -> None:
     assert said in refused(MASTER, *flags)
 
 
-def test_secrets_that_everybody_can_read(tmp_path: Path) -> None:
-    """Whatever they open; the group may be how the scheduler itself reads them."""
+def test_a_world_readable_secret_file_gets_a_warning(tmp_path: Path) -> None:
+    """Group access is fine, because the scheduler itself may need it."""
     file = tmp_path / "user"
     file.write_text("root:secret")
     setup = parse(f"-etcd-credentials-file={file}", "-zk-framework-persist=file:///x")
@@ -629,7 +619,7 @@ def test_secrets_that_everybody_can_read(tmp_path: Path) -> None:
 def test_releases_of_etcd_with_known_bugs_are_warned_of(
     version: tuple[int, ...], without_users: int, with_users: int, tmp_path: Path
 ) -> None:
-    """With users, a member of 3.4.16 that had joined refused the tokens of clients and backups."""
+    """With authentication, a new 3.4.16 member rejects the tokens of clients and backups."""
     user = tmp_path / "user"
     user.write_text("root:pw")
     assert len(scheduler_warnings.warnings_about_etcd(version, parse().config)) == without_users

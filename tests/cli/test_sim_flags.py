@@ -37,8 +37,7 @@ from tests.support.waiting import until
         ("-restore-policy=auto", "needs -backup-url"),
     ],
 )
-def test_what_would_never_end_is_refused(flag: str, says: str) -> None:
-    """In one line, and before any process is started."""
+def test_invalid_flags_are_refused_with_a_usage_error(flag: str, says: str) -> None:
     with pytest.raises(BadUsage, match=says):
         sim.run(flag.split())
 

@@ -16,13 +16,13 @@ ONE, OTHER = "correct-horse-battery", "staple-battery-horse-correct"
     ("text", "tokens"),
     [
         (ONE, {"": ONE}),
-        (f"{ONE}:b", {"": f"{ONE}:b"}),  # as it may be in a file from before names
+        (f"{ONE}:b", {"": f"{ONE}:b"}),  # an unnamed token may contain a colon
         (f"alice:{ONE}\n", {"alice": ONE}),
         (f"# of the team\nalice:{ONE}\n\nbob@home:{OTHER}\n", {"alice": ONE, "bob@home": OTHER}),
     ],
 )
 def test_tokens_may_have_names(tmp_path: Path, text: str, tokens: dict[str, str]) -> None:
-    """So that the history can tell who ordered what."""
+    """The history uses the name to show which operator sent a request."""
     file = tmp_path / "tokens"
     file.write_text(text)
     assert read_tokens("admin-token-file", str(file)) == tokens
@@ -31,8 +31,8 @@ def test_tokens_may_have_names(tmp_path: Path, text: str, tokens: dict[str, str]
 @pytest.mark.parametrize(
     "text", [f"{ONE}\n{OTHER}", f"alice:{ONE}\nalice:{OTHER}", f"alice:{ONE}\nbob:short", "short"]
 )
-def test_what_is_wrong_is_said_without_them(tmp_path: Path, text: str) -> None:
-    """Nobody would know which of two lines without a name was used."""
+def test_an_invalid_token_file_is_refused_without_showing_tokens(tmp_path: Path, text: str) -> None:
+    """Two unnamed tokens are invalid, because the history could not distinguish them."""
     file = tmp_path / "tokens"
     file.write_text(text)
     with pytest.raises(BadUsage) as caught:
@@ -42,8 +42,8 @@ def test_what_is_wrong_is_said_without_them(tmp_path: Path, text: str) -> None:
     assert not any(secret in said for secret in (ONE, OTHER, "short"))
 
 
-def test_a_token_is_exchanged_while_the_scheduler_runs(tmp_path: Path) -> None:
-    """Otherwise one that was seen by others would go on to open everything."""
+def test_a_token_can_be_replaced_without_a_restart(tmp_path: Path) -> None:
+    """Otherwise a leaked token would stay valid."""
     file = tmp_path / "tokens"
     file.write_text(ONE)
     tokens = TokenFile("admin-token-file", str(file))
@@ -66,8 +66,10 @@ def test_a_token_is_exchanged_while_the_scheduler_runs(tmp_path: Path) -> None:
         (Path.exists, [403, 403]),  # it stays missing
     ],
 )
-def test_a_removed_token_is_refused_whatever_is_left(tmp_path: Path, content, statuses) -> None:
-    """The port never opens to everybody, and a repaired file works without a restart."""
+def test_a_removed_token_is_refused_whatever_remains_of_the_file(
+    tmp_path: Path, content, statuses
+) -> None:
+    """A token is always required, and a repaired file works without a restart."""
     link, valid, edited = (tmp_path / name for name in ("tokens", "valid", "edited"))
     valid.write_text(f"alice:{ONE}\nbob:{OTHER}")
     if isinstance(content, str):
@@ -98,8 +100,8 @@ def test_an_unusable_file_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptu
     assert ONE not in str(logged)
 
 
-def test_a_missing_file_is_made_by_schedulers_alone(tmp_path: Path) -> None:
-    """An operator who made a new token would have the wrong one."""
+def test_only_the_scheduler_suggests_creating_a_missing_token_file(tmp_path: Path) -> None:
+    """A new token for etcd-mesos-ctl would not match the schedulers' token."""
     file = str(tmp_path / "tokens")
     with pytest.raises(BadUsage, match="create it with"):
         read_tokens("admin-token-file", file)

@@ -66,13 +66,13 @@ def test_a_likely_mistake_is_named_with_its_cause(name, text, cause):
 
 
 @pytest.mark.parametrize("name", ["CLUSTER_SIZE", "CLUSTER_NAME"])
-def test_an_error_names_the_cause_too(monkeypatch, name):
+def test_an_error_points_out_a_trailing_comment_in_the_value(monkeypatch, name):
     monkeypatch.setenv(f"ETCD_MESOS_{name}", "3 # prod")
     with pytest.raises(BadUsage, match="put comments on their own lines"):
         scheduler.run(["-master=127.0.0.1:1"])
 
 
-def test_warnings_about_the_file(tmp_path):
+def test_an_empty_config_file_or_an_exposed_password_gets_a_warning(tmp_path):
     file = tmp_path / "s.yaml"
     file.touch(0o600)
     assert "has no effect: it is empty" in warnings(f"-config={file}")[0]

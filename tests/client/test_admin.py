@@ -79,7 +79,7 @@ def test_waits_that_poll_time_out():
         client.wait_until_healthy(timeout=0)
 
 
-def test_a_cancelled_operation_fails():
+def test_waiting_for_a_cancelled_operation_fails():
     with connected("given healthy") as (_, client):
         operation = client.replace("etcd-2")
         client.replace("etcd-2", undo=True).wait(LIMIT)
@@ -88,7 +88,7 @@ def test_a_cancelled_operation_fails():
 
 
 @pytest.mark.parametrize("earlier_one", ["backup sent\nbackup counted", "backup failed no room"])
-def test_a_backup_from_before_the_request_does_not_end_it(earlier_one):
+def test_a_backup_from_before_the_request_does_not_end_the_wait(earlier_one):
     with connected("given healthy backups=yes\ncatalogue\nbackup opened") as (stage, client):
         operation = client.backup()
         stage.play(f"{earlier_one}\ntick 2")
@@ -100,7 +100,7 @@ def test_a_backup_from_before_the_request_does_not_end_it(earlier_one):
     assert backup.reason == MANUAL
 
 
-def test_a_wait_ends_with_the_history_although_another_member_is_down():
+def test_a_wait_gets_its_result_from_the_history_while_a_member_is_down():
     with connected("given healthy") as (stage, client):
         operation = client.replace("etcd-2")
         stage.play(REPLACEMENT.removesuffix("etcd etcd-1 etcd-3 etcd-4\ntick 3"))
@@ -166,7 +166,7 @@ def test_only_operations_need_the_token():
 
 
 @pytest.mark.parametrize(("code", "error"), [(409, Refused), (504, NoAnswer)])
-def test_only_a_rejection_is_certain(code, error):
+def test_a_rejection_is_a_certain_failure_but_a_gateway_timeout_is_not(code, error):
     problem = json.dumps({"title": "", "status": code, "detail": "the reason"}).encode()
     with closing(Server({"/stats": {"role": "leader", "why": ""}})) as scheduler:
         scheduler.on_call = lambda peer: peer.answer(f"{code} Error", problem)

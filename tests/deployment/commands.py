@@ -13,7 +13,7 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.support.waiting import LIMIT
 
 AS_ME = f"-service-user={pwd.getpwuid(os.geteuid()).pw_name}"
-"""Keeps the tests independent of an account etcd-mesos on this machine."""
+"""A flag that keeps the tests independent of whether the account etcd-mesos exists."""
 
 
 def init(folder, *flags, environment=None):
@@ -24,7 +24,10 @@ def init(folder, *flags, environment=None):
 
 
 def check(*flags):
-    """Return the lines by the names of their checks.  The command must fail if a check does."""
+    """Run `check`, and return its output lines by check name.
+
+    Asserts that the command fails if and only if a check does.
+    """
     failed = False
     with contextlib.redirect_stdout(io.StringIO()) as output:
         try:
@@ -40,6 +43,7 @@ def check(*flags):
 
 
 def having(outcome, lines):
+    """Return the names of the checks in `lines` that have `outcome`."""
     return [name for name, line in lines.items() if line.startswith(outcome)]
 
 
@@ -49,6 +53,7 @@ def tree(folder):
 
 
 def command_of(unit):
+    """Return the words of the systemd unit's ExecStart command."""
     return shlex.split(re.search("^ExecStart=(.*)", unit.read_text(), re.MULTILINE)[1])
 
 

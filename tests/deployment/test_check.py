@@ -83,7 +83,7 @@ def zookeeper(config):
         yield session, url.path
 
 
-def test_all_checks_pass_and_leave_nothing(config, tmp_path, master, zookeeper):
+def test_all_checks_pass_and_leave_nothing_behind(config, tmp_path, master, zookeeper):
     (tmp_path / "tmp").mkdir()
     before, (session, path) = tree(tmp_path), zookeeper
     done = execute(CTL, "check", config, "-scratch-dir=tmp", "-o", "json")
@@ -133,7 +133,9 @@ def test_each_mistake_fails_its_own_check_with_a_remedy(config, tmp_path, mistak
         assert remedy in lines[name]
 
 
-def test_a_taken_port_and_a_wrong_znode_and_a_missing_restore_tool(config, tmp_path, monkeypatch):
+def test_a_busy_port_a_wrong_znode_and_a_missing_tool_fail_their_checks(
+    config, tmp_path, monkeypatch
+):
     shutil.copy(binary("3.5.30"), tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
     nowhere = real_zookeeper.shared(1).url("/nowhere")
@@ -177,7 +179,7 @@ def test_the_record_is_tested_without_a_write(config, zookeeper):
     assert "-rebuild-record" in check(config)["record"]
 
 
-def test_risks_are_warnings(config, tmp_path):
+def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
     authority = new_authority(time.time() - 3600, time.time() + 86400)
     (tmp_path / "ca.crt").write_bytes(authority.certificate)
     (tmp_path / "ca.key").write_bytes(authority.key)

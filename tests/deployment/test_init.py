@@ -98,7 +98,7 @@ def test_an_existing_file_stays_and_nothing_is_added(tmp_path, name, link):
         ("-config=short", "reads no -config"),
     ],
 )
-def test_a_mistake_leaves_nothing(tmp_path, monkeypatch, flag, error):
+def test_an_invalid_flag_leaves_no_files_behind(tmp_path, monkeypatch, flag, error):
     monkeypatch.chdir(tmp_path)
     Path("short").write_text("hunter2")
     with pytest.raises(BadUsage, match=error) as raised:

@@ -1,4 +1,4 @@
-"""Which agents count as room, for the answers that Apache Mesos gives at /slaves and /flags."""
+"""Which agents have room for a member, given the responses of Mesos at /slaves and /flags."""
 
 import json
 
@@ -105,7 +105,7 @@ def test_a_lack_of_room_is_explained(case, cause):
         reserved_for("etcd"),
     ],
 )
-def test_what_mesos_would_offer_counts(case):
+def test_resources_that_mesos_would_offer_count_as_room(case):
     assert room(**case).startswith("room for 3 of 3")
 
 

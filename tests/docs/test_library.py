@@ -1,4 +1,4 @@
-"""docs/library/names.md names what is there."""
+"""The public names in docs/library/names.md exist, and the examples use no others."""
 
 import ast
 import importlib
@@ -9,14 +9,14 @@ ROOT = Path(__file__).parents[2]
 
 
 def public_names():
-    """(module, name) for each name in the page's tables."""
+    """Return (module, name) for each name in the page's tables."""
     page = (ROOT / "docs" / "library/names.md").read_text()
     rows = re.findall(r"^\| `(etcdmesos[\w.]+)` \| (.*?) \|", page, re.MULTILINE)
     assert len(rows) > 10
     return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
 
 
-def test_every_public_name_is_there():
+def test_every_public_name_exists():
     for module, name in public_names():
         assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
 

@@ -1,4 +1,4 @@
-"""Links between the pages of this repository lead somewhere."""
+"""No link between the pages of this repository is broken."""
 
 import re
 from pathlib import Path
@@ -17,8 +17,7 @@ HEADING = re.compile(r"^#+ +(.+?)\s*$", re.MULTILINE)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_links_lead_somewhere(page):
-    """To a file that is there and, behind a #, to one of its headings."""
+def test_links_point_to_existing_files_and_headings(page):
     text = CODE.sub("", page.read_text())
     broken = [link for link in LINK.findall(text) if not leads_somewhere(link, page)]
     assert not broken
@@ -46,7 +45,7 @@ def test_pages_that_messages_alerts_and_comments_name_exist():
 
 def leads_somewhere(link, page):
     if re.match(r"[a-z]+:", link):
-        return True  # elsewhere: not asked for in a test
+        return True  # external links are not checked
     path, _, anchor = link.partition("#")
     target = (page.parent / path).resolve() if path else page
     if not target.exists():
@@ -55,7 +54,7 @@ def leads_somewhere(link, page):
 
 
 def anchors(page):
-    """Those that GitHub makes of headings."""
+    """Return the anchors that GitHub generates from the page's headings."""
     found = set()
     text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
     for heading in HEADING.findall(text):

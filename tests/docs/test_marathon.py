@@ -1,4 +1,4 @@
-"""The app definition for Marathon in docs/guide/production.md is one that Marathon takes."""
+"""The Marathon app definition in docs/guide/production.md is valid."""
 
 import json
 import re
@@ -25,12 +25,12 @@ FIELDS = {
 def test_marathon_knows_every_field():
     app = _app()
     assert {name: type(value) for name, value in app.items()} == FIELDS
-    # Only what is a string can be in an environment.
+    # Environment values must be strings.
     assert {type(value) for value in app["env"].values()} == {str}
 
 
 def test_the_scheduler_knows_every_variable_and_flag():
-    """Ports are Marathon's to choose: the shell that it starts puts them in."""
+    """Marathon chooses the ports, and its shell substitutes them into the command."""
     app = _app()
     told = app["cmd"].split()
     assert told[:2] == ["exec", "/opt/etcd-mesos/bin/etcd-mesos-scheduler"]

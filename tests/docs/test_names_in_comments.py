@@ -1,7 +1,8 @@
-"""Comments and docstrings name in backticks only what is there.
+"""Every name in backticks in a comment or docstring exists.
 
-A name is there if the source has it outside of comments, or if it is that of a file.  Plain words,
-which strings hold by chance, must be defined somewhere, or stand in the code of the same file.
+A name exists if the source has it outside of comments, or if a file has that name.  A plain word
+could occur in any string by chance, so it must be an identifier somewhere, or appear in the code of
+the same file.
 """
 
 import ast
@@ -32,7 +33,7 @@ OTHERS = {
 
 @cache
 def parsed(path):
-    """Comments and docstrings, each with its line; the names in the code; the words in strings."""
+    """Return a file's (line, comment or docstring) pairs, identifiers, and words in strings."""
     text = path.read_text(encoding="utf-8")
     said = [(n, m[1]) for n, line in enumerate(text.splitlines(), 1) if (m := COMMENT.search(line))]
     names, words, documents = set(), set(), set()
@@ -52,10 +53,10 @@ def parsed(path):
 
 @cache
 def known():
-    """Names that may be used in any file."""
+    """Return the names that any file may mention."""
     found = {*OTHERS, *dir(builtins), *keyword.kwlist}
     for path in SOURCES:
-        if path.name != "released_names.py":  # which has those of before
+        if path.name != "released_names.py":  # it lists obsolete names
             _, names, words = parsed(path)
             found |= names | {word for word in words if not PLAIN.fullmatch(word)}
             found |= {path.stem, path.parent.name}
@@ -67,7 +68,7 @@ def known():
 
 @cache
 def paths():
-    """Files and folders, each behind a slash, with and without their suffixes."""
+    """Return one /path line for each file and folder, with and without its suffix."""
     found = [
         path.relative_to(ROOT)
         for folder in (*FOLDERS, "docs", "statecharts")
@@ -83,15 +84,16 @@ def is_there(quoted, path):
         return f"/{quoted.lstrip('./')}\n" in paths()
     if MODULE.fullmatch(quoted):
         parts = quoted.split(".")
-        ends = (len(parts), len(parts) - 1, len(parts) - 2)  # a name in it, and one in that
+        # The last parts may be a name in the module, and an attribute of that name.
+        ends = (len(parts), len(parts) - 1, len(parts) - 2)
         return any(f"/{'/'.join(parts[:end])}\n" in paths() for end in ends if end > 1)
     if NAME.fullmatch(quoted):
         _, names, words = parsed(path)
         return set(quoted.removesuffix("()").split(".")) <= known() | names | words
-    return True  # a command, say
+    return True  # not a name: a command, for example
 
 
-def test_names_in_backticks_are_there():
+def test_names_in_backticks_exist():
     missing = [
         f"{path.relative_to(ROOT)}:{line}: {quoted}"
         for path in SOURCES

@@ -151,7 +151,7 @@ def strings(value):
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: str(file.relative_to(ROOT)))
-def test_everything_that_is_shown_exists(file):
+def test_every_documented_command_flag_and_metric_exists(file):
     text = file.read_text()
     if file.suffix == ".yaml":
         comments = re.findall(r"^ *#(.*)", text, re.MULTILINE)

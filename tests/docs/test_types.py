@@ -1,4 +1,4 @@
-"""Programs of those who check their types find the library's types right."""
+"""Programs that use the library pass strict type checking."""
 
 import os
 import subprocess

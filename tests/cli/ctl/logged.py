@@ -1,8 +1,7 @@
-"""Backups and a change log of real etcds in a folder, with times that tests can name.
+"""Builds a backup folder with snapshots and a change log of real etcds, at predictable times.
 
-Revision N of the first cluster arrived at `at(N)`.  The second cluster follows it as after a
-restore by a tool that cannot raise revisions, so its numbers repeat; its revision N arrived at
-`at(100 + N)`.
+Revision N of the first cluster arrived at `at(N)`.  The second cluster repeats revision numbers, as
+if restored by a tool that cannot raise them.  Its revision N arrived at `at(100 + N)`.
 """
 
 from __future__ import annotations
@@ -35,16 +34,18 @@ Keys = dict[bytes, bytes]
 
 
 def at(revision: float) -> float:
+    """Return the Unix time at which the first cluster's `revision` arrived."""
     return 1_700_000_000.0 + 10 * revision
 
 
 def when(revision: float) -> str:
+    """Return `at(revision)` in ISO format."""
     return iso_ms(at(revision))
 
 
 @define
 class History:
-    """What a client wrote to one etcd, and what a watch and snapshots saw of it."""
+    """The keys at each revision of one etcd, with its watch events and snapshots."""
 
     url: str
     generation: int
@@ -55,36 +56,40 @@ class History:
     snapshots: dict[int, bytes] = field(factory=dict)
 
     def put(self, key: bytes, value: bytes) -> None:
-        self._did("put", {"key": key, "value": value}, {**self._now, key: value})
+        self._write("put", {"key": key, "value": value}, {**self._current_keys, key: value})
 
     def delete(self, prefix: bytes) -> None:
-        left = {key: value for key, value in self._now.items() if not key.startswith(prefix)}
+        remaining = {
+            key: value for key, value in self._current_keys.items() if not key.startswith(prefix)
+        }
         end = prefix[:-1] + bytes([prefix[-1] + 1])
-        self._did("deleterange", {"key": prefix, "range_end": end}, left)
+        self._write("deleterange", {"key": prefix, "range_end": end}, remaining)
 
     def snapshot(self, path: Path) -> None:
         etcdctl(VERSION, self.url, "snapshot", "save", str(path))
         self.snapshots[max(self.states)] = path.read_bytes()
 
     @property
-    def _now(self) -> Keys:
+    def _current_keys(self) -> Keys:
         return self.states[max(self.states)]
 
-    def _did(self, what: str, body: dict[str, bytes], state: Keys) -> None:
-        coded = {name: base64.b64encode(value).decode() for name, value in body.items()}
-        self.states[int(call(self.url, f"/v3/kv/{what}", coded)["header"]["revision"])] = state
+    def _write(self, method: str, body: dict[str, bytes], state: Keys) -> None:
+        """Call a KV method, and save `state` as the keys expected at the new revision."""
+        encoded = {name: base64.b64encode(value).decode() for name, value in body.items()}
+        self.states[int(call(self.url, f"/v3/kv/{method}", encoded)["header"]["revision"])] = state
 
     def time_of(self, revision: float) -> float:
         return at(revision + 100 * (self.generation - 1))
 
     def name(self, revision: int) -> str:
-        """Of the backup at that revision."""
+        """Return the name of the backup at `revision`."""
         stamp = iso(self.time_of(revision)).replace("-", "").replace(":", "")
         return make_backup_name(stamp, origin_of(self.framework), self.generation, 1)
 
 
 @contextmanager
-def _recorded(folder: Path, generation: int) -> Iterator[History]:
+def _recording(folder: Path, generation: int) -> Iterator[History]:
+    """Yield the History of a new etcd.  On exit, fill its revisions from a watch."""
     with etcd_cluster(VERSION, 1, folder / f"etcd-{generation}") as cluster:
         url = cluster.members[0].client_url
         history = History(url, generation, Gateway(url, PATIENCE).status().cluster_id)
@@ -94,9 +99,12 @@ def _recorded(folder: Path, generation: int) -> Iterator[History]:
 
 
 def record(folder: Path) -> tuple[History, History]:
-    """The first has revisions 2 to 12, of which 11 deletes /orders/, and snapshots at 2 and 9.  The
-    second has revisions 2 to 4, and a snapshot at 2."""
-    with _recorded(folder, 1) as first:
+    """Write to two real etcds, and return their histories.
+
+    The first has revisions 2 to 12, of which 11 deletes /orders/, and snapshots at 2 and 9.  The
+    second has revisions 2 to 4, and a snapshot at 2.
+    """
+    with _recording(folder, 1) as first:
         first.put(b"/config", b"a")
         first.snapshot(folder / "snapshot")
         for number in range(3, 9):
@@ -106,7 +114,7 @@ def record(folder: Path) -> tuple[History, History]:
         first.put(BINARY_KEY, BINARY_VALUE)
         first.delete(b"/orders/")
         first.put(b"/config", b"b")
-    with _recorded(folder, 2) as second:
+    with _recording(folder, 2) as second:
         second.put(b"/config", b"c")
         second.snapshot(folder / "snapshot")
         second.put(b"/orders/new", b"3")
@@ -125,13 +133,13 @@ class Stored:
         self._repository = BackupRepository(DirectoryTarget(self.folder), CLUSTER, lambda: at(0))
 
     def add_first(self, history: History) -> None:
-        """Its log ends at revision 12, and it was idle until `at(20)`."""
+        """Add the first cluster, whose log ends at revision 12 and is idle until `at(20)`."""
         self.add(history, 2, (2, 5), (5, 8), (8, 10))
         self.add(history, 9, (8, 10), (10, 12))
         self.add_segment(history, 9, Extent(after=12, last=12, since=at(12.5), until=at(20)))
 
     def add(self, history: History, revision: int, *segments: tuple[int, int]) -> None:
-        """The backup at that revision.  Each segment ends 5 s after its last revision."""
+        """Add the backup at `revision`.  Each segment ends 5 s after its last revision."""
         content, name = history.snapshots[revision], history.name(revision)
         manifest = Manifest(
             name=name,
@@ -151,8 +159,8 @@ class Stored:
         if self._recipients:
             content = b"".join(age.encrypt([content], len(content), self._recipients)[1])
             sha256 = hashlib.sha256(content).hexdigest()
-            how = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
-            manifest = encrypted(manifest, how)
+            encryption = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
+            manifest = encrypted(manifest, encryption)
         (self.folder / f"{name}.db").write_bytes(content)
         self._repository.verify_and_commit(manifest, seconds=PATIENCE)
         for after, last in segments:
@@ -162,13 +170,19 @@ class Stored:
             )
 
     def add_segment(self, history: History, backup: int, extent: Extent) -> None:
-        wanted = (one for one in history.revisions if extent.after < one.number <= extent.last)
-        revisions = tuple(one._replace(at=history.time_of(one.number)) for one in wanted)
+        in_extent = (
+            revision
+            for revision in history.revisions
+            if extent.after < revision.number <= extent.last
+        )
+        revisions = tuple(
+            revision._replace(at=history.time_of(revision.number)) for revision in in_extent
+        )
         segment = Segment(cluster_id=history.cluster_id, extent=extent, revisions=revisions)
         self._repository.log.write(history.name(backup), segment, self._recipients)
 
     def segments(self, after: int, last: int) -> list[Path]:
-        """Every copy of that segment, oldest backup first."""
+        """Return the path of each copy of a segment, oldest backup first."""
         return sorted(self.folder.glob(f"*.log/{after}-{last}-*"))
 
 
@@ -179,6 +193,6 @@ def damage(file: Path) -> None:
 
 
 def keys_in(snapshot: Path) -> tuple[int, Keys]:
-    """Its revision, and its keys."""
+    """Return the snapshot's revision and keys."""
     with Database(snapshot) as database:
-        return database.facts.revision, {one.key: one.value for one in database.newest(b"")}
+        return database.facts.revision, {entry.key: entry.value for entry in database.newest(b"")}

@@ -31,11 +31,11 @@ class Cluster(StageWithHistory):
 
     def __init__(self) -> None:
         super().__init__()
-        self.operator = Operator(self._take)
+        self.operator = Operator(self._handle_event)
         self.requests: list[OperatorAsked] = []
         self.environment = {"ETCD_MESOS_TOKEN": TOKEN}
 
-    def _take(self, event: Event) -> None:
+    def _handle_event(self, event: Event) -> None:
         if isinstance(event, OperatorAsked):
             self.requests.append(event)
             self.feed(event)
@@ -44,7 +44,7 @@ class Cluster(StageWithHistory):
 
 @contextmanager
 def cluster(story: str) -> Iterator[Cluster]:
-    """The cluster as `story` leaves it."""
+    """Play `story`, and yield the resulting cluster with its admin interface running."""
     stage = Cluster()
     stage.play(story)
     app = admin_app(lambda: (stage.model, stage.now), stage.operator, TOKENS, stage.events, ())
@@ -61,30 +61,31 @@ def on_a_terminal(
     shell: Sequence[str] = (),
     **streams: int,
 ) -> tuple[int, str]:
-    """The exit status and the screen.  `answer` is typed when the question appears.
+    """Run etcd-mesos-ctl on a pseudo-terminal, and return its exit status and output.
 
-    The command leads the terminal's foreground process group, unless a `shell` starts it.
+    `answer` is typed when the confirmation prompt appears.  The command leads the terminal's
+    foreground process group, unless a `shell` starts it.
     """
-    ours, theirs = pty.openpty()
-    streams = {"stdin": theirs, "stdout": theirs, "stderr": theirs, **streams}
+    master_fd, slave_fd = pty.openpty()
+    streams = {"stdin": slave_fd, "stdout": slave_fd, "stderr": slave_fd, **streams}
     # The first terminal that a new session opens becomes its controlling terminal.
-    login = ("/bin/sh", "-c", ': <"$0"; exec "$@"', os.ttyname(theirs))
+    login = ("/bin/sh", "-c", ': <"$0"; exec "$@"', os.ttyname(slave_fd))
     arguments = [*login, *shell, *CTL, *command.split()]
     with subprocess.Popen(arguments, env=environment, start_new_session=True, **streams) as process:
-        os.close(theirs)
+        os.close(slave_fd)
         screen = b""
         try:
             with suppress(OSError):  # the program has closed the terminal
-                while block := os.read(ours, 65536):
+                while block := os.read(master_fd, 65536):
                     screen += block
                     if screen.endswith(QUESTION.encode()):
-                        os.write(ours, answer)
+                        os.write(master_fd, answer)
             return process.wait(), screen.decode(errors="replace")
         finally:
             process.kill()
-            os.close(ours)
+            os.close(master_fd)
 
 
 def without_ages(listing: str) -> list[list[str]]:
-    """The words of `backup list`, except those that depend on when it ran."""
+    """Split each line of `backup list` into words, omitting the ages."""
     return [re.sub(r" \d+[smhd] ", " ", line).split() for line in listing.splitlines()]

@@ -1,4 +1,4 @@
-"""etcd-mesos-ctl ca and client-cert, and what the authority's files may be."""
+"""The commands `ca` and `client-cert` of etcd-mesos-ctl, and validation of the CA's files."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NOW = 1_800_000_000.0
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory) -> Path:
-    """With an authority, and a certificate of it for the application `shop`."""
+    """Return a folder with a CA and a client certificate for the application `shop`."""
     folder = tmp_path_factory.mktemp("authority")
     ctl.run(["ca", "init", *files(folder)], {})
     ctl.run(["client-cert", "shop", f"-into={folder}", *files(folder)], {})
@@ -30,7 +30,7 @@ def files(folder):
 
 
 def said_of(certificate: Path, authority: Path):
-    """What a TLS server sees of a client with this certificate."""
+    """Return the client certificate as a TLS server sees it after a handshake."""
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     serving.verify_mode = ssl.CERT_REQUIRED
     serving.verify_flags |= ssl.VERIFY_X509_STRICT
@@ -50,35 +50,33 @@ def said_of(certificate: Path, authority: Path):
     return server.getpeercert()
 
 
-def test_an_application_has_a_certificate_that_the_authority_vouches_for(folder) -> None:
-    """Without a common name, which etcd would take for a user of its own."""
+def test_a_client_certificate_is_signed_by_the_ca_and_has_no_common_name(folder) -> None:
+    """etcd would treat a common name as a user name."""
     subject = said_of(folder / "shop.crt", folder / "ca.crt")["subject"]
     assert subject == ((("organizationalUnitName", "shop"),),)
 
 
-def test_a_certificate_can_stand_for_a_user_of_etcd(folder, tmp_path) -> None:
-    """Then the name is the common one."""
+def test_as_user_puts_the_name_into_the_common_name(folder, tmp_path) -> None:
     ctl.run(["client-cert", "shop", "-as-user", f"-into={tmp_path}", *files(folder)], {})
     subject = said_of(tmp_path / "shop.crt", folder / "ca.crt")["subject"]
     assert (("commonName", "shop"),) in subject
 
 
-def test_a_member_outside_serves_where_it_is_said(folder, tmp_path) -> None:
-    """With spaces, as people write lists."""
+def test_the_serves_flag_sets_the_subject_alternative_names(folder, tmp_path) -> None:
+    """The list may contain spaces and a trailing comma."""
     given = [f"-into={tmp_path}", "-serves=10.0.0.1, node1 ,", *files(folder)]
     ctl.run(["client-cert", "outside", *given], {})
     names = said_of(tmp_path / "outside.crt", folder / "ca.crt")["subjectAltName"]
     assert names == (("IP Address", "10.0.0.1"), ("DNS", "node1"))
 
 
-def test_keys_are_for_their_owner_alone(folder) -> None:
-    """From the moment that there is such a file."""
+def test_private_keys_are_readable_only_by_their_owner(folder) -> None:
     for name in ("ca.key", "shop.key"):
         assert (folder / name).stat().st_mode & 0o777 == 0o600
 
 
-def test_an_authority_is_not_overwritten(folder) -> None:
-    """Members that trust it would trust no other one."""
+def test_ca_init_does_not_overwrite_an_existing_ca(folder) -> None:
+    """Running members would not trust a new CA."""
     before = (folder / "ca.key").read_bytes()
     with pytest.raises(BadUsage, match="exists"):
         ctl.run(["ca", "init", *files(folder)], {})
@@ -95,15 +93,14 @@ def test_an_authority_is_not_overwritten(folder) -> None:
         ("shop.crt", "shop.key", "is not a CA certificate"),
     ],
 )
-def test_a_wrong_file_is_named(folder, certificate, key, said) -> None:
-    """In one line, which has nothing of a key in it."""
+def test_bad_ca_files_are_refused_without_showing_the_key(folder, certificate, key, said) -> None:
     with pytest.raises(BadUsage, match=said) as refused:
         Authority.read(str(folder / certificate), str(folder / key))
     assert "PRIVATE" not in str(refused.value)
 
 
-def test_nothing_outlives_its_authority(folder) -> None:
-    """Members would refuse it all the same."""
+def test_a_certificate_expires_no_later_than_its_ca(folder) -> None:
+    """Members would reject it after that anyway."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
     for_ever = CertificateContents(since=NOW, until=authority.until + 1000)
     pem = authority.sign(public_pem(new_key()), for_ever).decode()
@@ -118,7 +115,7 @@ def _until(pem: str) -> str:
 
 
 def test_only_public_keys_are_signed(folder) -> None:
-    """Whatever an executor may send."""
+    """An executor could send anything."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
     for sent in (b"", b"\0", (folder / "ca.crt").read_bytes(), (folder / "ca.key").read_bytes()):
         with pytest.raises(BadPublicKey):
@@ -126,14 +123,14 @@ def test_only_public_keys_are_signed(folder) -> None:
 
 
 @pytest.mark.parametrize("name", ["", " ", "a/b", "../x", "a\nb", "x" * 65])
-def test_a_name_that_cannot_be_one_is_refused(name) -> None:
-    """It is a file's name, too."""
+def test_an_invalid_certificate_name_is_refused(name) -> None:
+    """The name is also used as a file name."""
     with pytest.raises(BadUsage, match=re.escape("is not a valid certificate name")):
         client_contents(name, NOW, 1.0)
 
 
-def test_a_place_that_is_not_there_leaves_nothing_behind(tmp_path) -> None:
-    """The key alone would stand in the way of the next try."""
+def test_a_failed_ca_init_can_be_retried(tmp_path) -> None:
+    """A key file that was left behind would block the retry."""
     given = ["ca", "init", f"-ca-key-file={tmp_path}/ca.key"]
     with pytest.raises(BadUsage, match=r"none/ca\.crt cannot be written: No such file"):
         ctl.run([*given, f"-ca-cert-file={tmp_path}/none/ca.crt"], {})
@@ -141,8 +138,8 @@ def test_a_place_that_is_not_there_leaves_nothing_behind(tmp_path) -> None:
 
 
 @pytest.mark.parametrize("command", [["ca", "init"], ["client-cert", "shop"]])
-def test_no_certificate_has_expired_when_it_is_made(command, tmp_path) -> None:
-    """Elsewhere 0 stands for ever."""
+def test_a_validity_of_zero_is_refused(command, tmp_path) -> None:
+    """For other flags, 0 means no limit."""
     with pytest.raises(BadUsage, match="-valid-for must be more than 0"):
         ctl.run([*command, "-valid-for=0", f"-ca-cert-file={tmp_path}/ca.crt"], {})
     assert not list(tmp_path.iterdir())

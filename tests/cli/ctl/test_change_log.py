@@ -52,7 +52,7 @@ def stored(tmp_path, first):
 
 @pytest.fixture
 def run(capsys, stored):
-    """What a command prints that is given the target."""
+    """Return a function that runs a command against the target and returns its output."""
 
     def ran(*words, flags=stored.flags):
         capsys.readouterr()
@@ -64,7 +64,7 @@ def run(capsys, stored):
 
 @pytest.fixture
 def fetch(run, tmp_path):
-    """The revision and the keys of what is fetched."""
+    """Return a function that runs `backup fetch` and returns the snapshot's revision and keys."""
 
     def fetched(*words, **flags):
         file = tmp_path / "fetched.db"
@@ -87,7 +87,7 @@ def refusal(command, *words, **flags):
 # Moments
 
 
-def test_every_moment_has_the_keys_of_that_moment(fetch, first):
+def test_fetch_returns_the_keys_as_of_any_revision_or_time(fetch, first):
     for revision in range(2, 13):
         wanted = revision, first.states[revision]
         assert fetch(f"-at={revision}") == wanted
@@ -112,7 +112,7 @@ def test_the_time_in_utc_and_the_revision_are_printed(run, tmp_path, first):
 
 
 @pytest.mark.parametrize("moment", [when(1), when(20.1), "13", "-1s"])
-def test_a_moment_outside_is_refused_with_the_window(fetch, tmp_path, moment):
+def test_a_moment_outside_the_log_is_refused_with_the_restorable_range(fetch, tmp_path, moment):
     assert f"{when(2.5)} to {when(20)} (revisions 2 to 12)" in refusal(fetch, "-at", moment)
     assert [one.name for one in tmp_path.iterdir()] == ["target"]
 
@@ -127,7 +127,7 @@ def test_a_time_finds_its_cluster_where_revisions_repeat(fetch, stored, historie
     assert "cannot be restored" in refusal(fetch, f"-at={when(50)}")
 
 
-def test_two_frameworks_in_one_folder_are_told_apart(fetch, run, stored, histories):
+def test_two_frameworks_in_one_folder_have_separate_timelines(fetch, run, stored, histories):
     first, staging = histories[0], evolve(histories[1], framework="staging")
     stored.add(staging, 2, (2, 4))
     error = refusal(fetch)
@@ -147,7 +147,7 @@ def test_the_log_of_a_deleted_backup_continues_the_one_before(fetch, stored, fir
         assert fetch() == (12, first.states[12])
 
 
-def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(
+def test_fetch_learns_the_framework_and_the_idle_time_from_the_scheduler(
     fetch, stored, histories, tmp_path
 ):
     first = histories[0]
@@ -176,7 +176,7 @@ def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(
     assert fetch(first.name(2), flags=[f"-config={file}", "-admin=127.0.0.1:1"])[0] == 2
 
 
-def test_a_unix_time_needs_its_sign(run, fetch):
+def test_a_unix_time_needs_an_at_sign(run, fetch):
     seconds = int(at(11))
     assert numbers(listed(run, f"-since=@{seconds}")) == numbers(listed(run, f"-since={when(11)}"))
     for flag in (f"-since={seconds}", f"-until={seconds}", f"-since={seconds}000"):
@@ -207,14 +207,14 @@ def test_a_bad_segment_is_named_with_a_command_that_works(
 
 
 @pytest.mark.parametrize("copy", [0, 1])
-def test_one_sound_copy_of_a_segment_is_enough(fetch, stored, first, copy):
+def test_one_intact_copy_of_a_segment_is_enough(fetch, stored, first, copy):
     damage(stored.segments(8, 10)[copy])
     damage(*stored.segments(12, 12))
     assert fetch(f"-at={when(10.2)}") == (10, first.states[10])
     assert fetch(f"-at={when(15)}") == fetch() == (12, first.states[12])
 
 
-def test_a_newer_backup_has_the_history_behind_a_damaged_segment(fetch, stored, first):
+def test_a_newer_backup_restores_revisions_after_a_damaged_segment(fetch, stored, first):
     damage(*stored.segments(2, 5))
     assert "is damaged" in refusal(fetch, "-at=7")
     assert fetch(first.name(9), "-at=7") == (7, first.states[7])
@@ -238,7 +238,7 @@ def test_verify_compares_the_log_with_the_hash_of_the_majority(run, stored):
     assert "a majority reported 1234" in refusal(run, *verify, "-at=end")
 
 
-def test_list_shows_the_windows(run, stored, capsys):
+def test_list_shows_the_restorable_ranges(run, stored, capsys):
     stored.segments(5, 8)[0].unlink()
     windows = json.loads(run("backup", "list", "-o=json"))["windows"]
     assert [(one["first_revision"], one["last_revision"]) for one in windows] == [(2, 5), (9, 12)]
@@ -246,7 +246,7 @@ def test_list_shows_the_windows(run, stored, capsys):
     assert f"restorable: {when(9)} to {when(20)} (revisions 9 to 12)" in capsys.readouterr().err
 
 
-# Some keys
+# Restoring selected keys
 
 
 def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path):
@@ -279,7 +279,7 @@ def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path
             assert "specify a revision" in refusal(run, *words, f"file://{plain}", "-at=-1m")
 
 
-def test_what_the_log_has_recovered_is_no_lost_write(run, first, tmp_path):
+def test_lost_writes_omits_writes_that_the_log_recovered(run, first, tmp_path):
     """The former member stopped at revision 2, and the cluster was restored at revision 3."""
     (tmp_path / "former.db").write_bytes(first.snapshots[2])
     leftover = {"member": "etcd-1", "revision": 2, "base_revision": 3, "backup": ""}
@@ -302,7 +302,7 @@ def test_what_the_log_has_recovered_is_no_lost_write(run, first, tmp_path):
             assert json.loads(run("lost-writes", "etcd-1", "-o=json", flags=flags))["writes"] == []
 
 
-# What the scheduler chooses
+# The scheduler's choice of a restore point
 
 
 @pytest.fixture
@@ -311,7 +311,7 @@ def port(stored):
         yield made
 
 
-def test_older_goes_on_to_the_last_moment_before_the_damage(port, stored):
+def test_restore_older_falls_back_to_the_last_revision_before_the_damage(port, stored):
     assert port.sound().revision == 12
     damage(*stored.segments(10, 12))
     refused = port.checks()
@@ -327,14 +327,14 @@ def test_an_older_backup_reaches_the_end_of_the_log(port, stored, first):
     assert (point.name, point.revision) == (first.name(2), 12)
 
 
-def test_a_living_cluster_goes_back_to_the_newest_snapshot(port, first):
+def test_a_check_without_the_log_chooses_the_newest_snapshot(port, first):
     asked = CheckBackup(source=Source(), origin="", refused=(), seconds=LIMIT, with_log=False)
     point = port.asks(asked).point
     assert (point.name, point.revision, point.moment) == (first.name(9), 9, None)
 
 
 @pytest.mark.parametrize("more", [(), ("-dry-run",)])
-def test_an_earlier_scheduler_is_not_asked_for_a_moment(run, more):
+def test_restore_at_a_moment_is_refused_if_the_scheduler_is_too_old(run, more):
     restore = {"name": "restore", "parameters": {"properties": {"source": {}, "older": {}}}}
     with closing(Server({"/stats": LEADER, "/v1/operations": {"operations": [restore]}})) as old:
         said = refusal(run, "restore", "-at=5", *more, flags=[f"-admin={old.address}"])
@@ -357,7 +357,7 @@ def raw(change, name):
     return base64.b64decode(coded) if coded else change[name].encode()
 
 
-def test_the_changes_lead_to_what_clients_wrote(run, first):
+def test_replaying_the_listed_changes_reproduces_every_revision(run, first):
     start, *changes = listed(run, "-values")
     state = dict(first.states[start["revision"]])
     for one, following in zip(changes, [*changes[1:], {}], strict=True):
@@ -381,7 +381,7 @@ def test_changes_are_chosen_by_prefix_period_and_limit(run):
         run("changes", "-since=1h", "-until=2h")
 
 
-def test_values_are_shown_only_on_request_and_never_obeyed(run):
+def test_values_are_shown_only_on_request_and_are_escaped(run):
     assert "secret" not in run("changes") + run("changes", "-o=json") + run("changes", "-o=yaml")
     said = run("changes", "-values")
     assert "/orders/3 = secret-3" in said
@@ -405,7 +405,9 @@ def test_gaps_and_new_clusters_are_shown(run, stored, histories):
 
 
 @pytest.mark.parametrize("last", [4, 11])
-def test_the_hint_leads_to_just_before_the_last_change(run, fetch, stored, histories, last):
+def test_the_suggested_command_restores_to_just_before_the_last_change(
+    run, fetch, stored, histories, last
+):
     first, second = histories
     stored.add(second, 2, (2, 4))
     said = run("changes", "-prefix=/orders/", f"-until={when(last)}")

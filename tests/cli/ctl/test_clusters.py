@@ -20,7 +20,7 @@ from tests.support.waiting import until
 
 @pytest.fixture
 def master(tmp_path: Path) -> Iterator[TlsFront]:
-    """Its certificate is for 127.0.0.1 only."""
+    """Yield an HTTPS master whose certificate is valid only for 127.0.0.1."""
     with (
         closing(Server({STATE: {"frameworks": []}})) as plain,
         tls_front(plain.address, tmp_path, anybody=True, places=["127.0.0.1"]) as front,
@@ -30,7 +30,7 @@ def master(tmp_path: Path) -> Iterator[TlsFront]:
 
 @pytest.fixture
 def admin(master: TlsFront) -> Iterator[str]:
-    """The flag for a scheduler that is subscribed at that master."""
+    """Yield the -admin flag of a scheduler that is subscribed to `master`."""
     with scheduler() as running:
         running.runtime.post(Subscribed(framework_id="fw-1", master=master.address))
         until(lambda: master.address in running.asked("GET", "/v1/status")[1], "it is subscribed")

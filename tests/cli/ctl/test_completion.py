@@ -1,4 +1,4 @@
-"""What shells complete, by the scripts that the program prints."""
+"""The shell completion scripts that etcd-mesos-ctl prints."""
 
 import shutil
 import subprocess
@@ -34,7 +34,7 @@ def script(capsys, path, shell):
         ("status -a", "-admin -admin-ca-file"),
         ("status -w", "-watch"),
         ("status -o ", "table json yaml"),
-        ("status -output = j", "json"),  # so bash takes -output=j
+        ("status -output = j", "json"),  # this is how bash splits -output=j
         ("-output json backup ", "list now verify fetch"),
         ("backup now -w", "-work-dir -wait"),
         ("changes -v", "-values"),
@@ -43,8 +43,7 @@ def script(capsys, path, shell):
         ("-token-file {folder}/comp", "{folder}/completion"),
     ],
 )
-def test_bash_completes(capsys, tmp_path, typed, offered):
-    """Commands, flags, their values, and files."""
+def test_bash_completes_commands_flags_values_and_files(capsys, tmp_path, typed, offered):
     file = script(capsys, tmp_path / "completion", "bash")
     words = typed.format(folder=tmp_path).split(" ")
     command = ["bash", "-c", ASK, "bash", file, "etcd-mesos-ctl", *words]
@@ -54,7 +53,7 @@ def test_bash_completes(capsys, tmp_path, typed, offered):
 
 @pytest.mark.parametrize("typed", ["replace {at} ", "reseed {at} -member ", "{at} logs etcd"])
 def test_members_are_completed_by_name(capsys, tmp_path, typed):
-    """The scheduler that the line names knows them."""
+    """The names come from the scheduler that -admin selects on the command line."""
     file = script(capsys, tmp_path / "completion", "bash")
     with admin(HEALTHY) as address:
         words = typed.format(at=f"-admin={address}").split(" ")
@@ -64,18 +63,18 @@ def test_members_are_completed_by_name(capsys, tmp_path, typed):
             done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
             return done.stdout.split()
 
-        # A busy machine may take longer for it than a shell waits.
+        # Retry, because the lookup can time out on a busy machine.
         until(lambda: offered() == ["etcd-1", "etcd-2", "etcd-3"], "all are offered")
 
 
 @pytest.mark.parametrize("shell", ["zsh", "fish"])
-def test_other_shells_understand_their_scripts(capsys, tmp_path, shell):
+def test_the_zsh_and_fish_scripts_have_valid_syntax(capsys, tmp_path, shell):
     if not shutil.which(shell):
         pytest.skip(f"there is no {shell}")
     file = script(capsys, tmp_path / "completion", shell)
     subprocess.run([shell, "-n", file], timeout=60, check=True)
 
 
-def test_another_shell_is_refused():
+def test_an_unsupported_shell_is_refused():
     with pytest.raises(BadUsage, match="'csh' is not one of bash, zsh, fish"):
         ctl.run(["completion", "csh"], {})

@@ -92,12 +92,12 @@ def test_the_targets_credentials_go_to_no_other_host(run, tmp_path, same_host):
 
 
 @pytest.mark.parametrize("key", ["yes", "force", "over-living", "dry-run", "prefix", "at"])
-def test_a_file_never_says_what_a_command_does(run, leader, key):
+def test_flags_that_change_a_commands_effect_are_refused_in_a_file(run, leader, key):
     with pytest.raises(BadUsage, match=f"s.yaml:3: this program does not read '{key}' from a file"):
         run(f"{file_of(leader)}{key}: true", "restore")
 
 
-def test_no_key_is_a_switch_of_a_command():
+def test_no_config_key_shares_its_name_with_a_commands_boolean_flag():
     """A new flag of the scheduler could have the name of a confirmation."""
     flags = [
         flag for command in ctl.COMMANDS if not command.offline for flag in command.own_flags()

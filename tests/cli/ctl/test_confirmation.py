@@ -65,7 +65,7 @@ def test_only_yes_confirms_even_if_the_output_is_redirected(answer, agreed):
         ("restore -dry-run", {}, "lost"),
     ],
 )
-def test_scripts_and_dry_runs_are_not_asked(command, streams, phase):
+def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
     with cluster(LOST) as running:
         status, screen = on_a_terminal(running.environment, command, **streams)
     assert QUESTION not in screen
@@ -81,7 +81,7 @@ def test_scripts_and_dry_runs_are_not_asked(command, streams, phase):
         pytest.param("-c", 'setsid -w "$@"', False, id="no controlling terminal"),
     ],
 )
-def test_only_a_command_of_an_interactive_shell_asks(mode, line, asked):
+def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, asked):
     shell = ("bash", "--norc", "+o", "history", mode, f"{line}; exit", "bash")
     with cluster(LOST) as running:
         _, screen = on_a_terminal(running.environment, "restore", shell=shell)

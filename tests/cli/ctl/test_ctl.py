@@ -38,32 +38,31 @@ def standby() -> Iterator[Scheduler]:
         yield running
 
 
-def test_status_says_what_it_awaits(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_shows_what_the_scheduler_is_waiting_for(
+    leader: Scheduler, capsys: pytest.CaptureFixture[str]
+) -> None:
     ctl.run([f"-admin={leader.address}", "status"], {})
     said = capsys.readouterr().out.splitlines()
     assert said[0].startswith("c: unknown.  Cannot test writes: ")
     assert said[1].startswith("Now: waiting for the Mesos master")
 
 
-def test_clusters_of_a_mesos_that_nobody_knows_yet(leader: Scheduler) -> None:
-    """The scheduler that is asked follows no master at the moment."""
+def test_clusters_needs_the_master_flag_if_the_scheduler_is_disconnected(leader: Scheduler) -> None:
     with pytest.raises(BadUsage, match="not connected to Mesos: set -master"):
         ctl.run([f"-admin={leader.address}", "clusters"], {})
 
 
-def test_the_holder_is_found_among_several(
+def test_the_active_scheduler_is_found_among_several_addresses(
     leader: Scheduler, standby: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Whichever of them is down, or stands by."""
     admin = ",".join([NOBODY, standby.address, leader.address])
     ctl.run(["status"], {"ETCD_MESOS_ADMIN": admin})
     assert "only shows the stored state" not in capsys.readouterr().out
 
 
-def test_a_standby_alone_is_named_as_one(
+def test_a_standby_shows_the_stored_state_and_names_the_active_scheduler(
     standby: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """What it shows is from the record, and it says who holds the cluster."""
     ctl.run(["status", "-admin", standby.address], {})
     said = capsys.readouterr().out
     assert HOLDER in said
@@ -72,10 +71,10 @@ def test_a_standby_alone_is_named_as_one(
         ctl.run(["-admin", standby.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
-def test_a_standby_leads_to_the_leader(
+def test_commands_follow_a_standby_to_the_active_scheduler(
     leader: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """For changes, too: who knows one scheduler's port need not find out which one acts."""
+    """This includes changes, so the address of any one scheduler is enough."""
     with scheduler(standby=True, holder=f"n, process 7, admin {leader.address}") as other:
         ctl.run(["status", "-admin", other.address], {})
         assert "only shows the stored state" not in capsys.readouterr().out
@@ -83,19 +82,17 @@ def test_a_standby_leads_to_the_leader(
             ctl.run(["-admin", other.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
-def test_addresses_are_taken_as_they_are_shown(
-    leader: Scheduler, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """The dashboard's is a link."""
+def test_the_admin_flag_accepts_urls(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
+    """The dashboard's address is shown as a URL, which operators paste."""
     ctl.run([f"-admin=HTTP://{leader.address}/", "status"], {})
     assert capsys.readouterr().out.startswith("c: ")
     assert addresses("[::1]:1, https://[::1]:2/") == "[::1]:1,https://[::1]:2"
 
 
-def test_who_forgets_about_tls_is_told(
+def test_a_tls_mismatch_names_the_flag_to_set_or_omit(
     leader: Scheduler, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """On either side: the first error alone would say that a connection was cut."""
+    """The underlying error would only say that the connection was closed."""
     with tls_front(leader.address, tmp_path, anybody=True) as front:
         ctl.run([f"-admin={front.address}", f"-admin-ca-file={front.ca_file}", "status"], {})
         assert capsys.readouterr().out.startswith("c: ")
@@ -106,8 +103,9 @@ def test_who_forgets_about_tls_is_told(
             ctl.run([f"-admin={leader.address}", f"-admin-ca-file={front.ca_file}", "status"], {})
 
 
-def test_help_comes_before_or_behind_a_command(capsys: pytest.CaptureFixture[str]) -> None:
-    """As other programs have it."""
+def test_help_is_the_same_before_and_after_the_command_name(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     told = []
     for arguments in (["help", "resize"], ["resize", "-help"]):
         with pytest.raises(SystemExit):
@@ -117,10 +115,9 @@ def test_help_comes_before_or_behind_a_command(capsys: pytest.CaptureFixture[str
     assert told[0].startswith("usage: etcd-mesos-ctl resize")
 
 
-def test_events_are_lines_in_their_order(
+def test_events_are_printed_in_time_order_with_warnings_marked(
     leader: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A mark stands where somebody should look."""
     leader.runtime.post(Disconnected(reason="the master went silent"))
 
     def told() -> list[str]:
@@ -137,8 +134,8 @@ def test_events_are_lines_in_their_order(
     assert times == sorted(times)
 
 
-def test_who_follows_events_hears_the_next_scheduler_too() -> None:
-    """That the first one ended is said; what both know of is told once."""
+def test_following_events_continues_with_the_next_scheduler() -> None:
+    """The disconnection is reported, and older events are not replayed."""
 
     def told(messages: Iterator[Message], text: str) -> list[Message]:
         passed = []
@@ -161,14 +158,14 @@ def test_who_follows_events_hears_the_next_scheduler_too() -> None:
     assert "long ago" not in str(passed)
 
 
-def test_members_are_a_table(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
-    """With nobody in it there are its heads."""
+def test_members_prints_only_the_header_for_an_empty_cluster(
+    leader: Scheduler, capsys: pytest.CaptureFixture[str]
+) -> None:
     ctl.run([f"-admin={leader.address}", "members"], {})
     assert capsys.readouterr().out.split() == list(MEMBER_COLUMNS)
 
 
-def test_a_table_is_aligned() -> None:
-    """Each column as wide as its widest cell; what is empty is a dash."""
+def test_table_columns_are_aligned_and_empty_cells_show_a_dash() -> None:
     rows = [
         {"name": "etcd-1", "up": True, "alarms": ["NOSPACE", "CORRUPT"]},
         {"name": "etcd-10", "up": False, "alarms": []},
@@ -180,10 +177,10 @@ def test_a_table_is_aligned() -> None:
     ]
 
 
-def test_nothing_that_others_say_is_obeyed(
+def test_control_characters_in_events_and_tables_are_escaped(
     leader: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An escape sequence could hide what follows, or pretend another line."""
+    """An escape sequence could hide the following text or fake a line."""
     leader.runtime.post(Disconnected(reason="gone\x1b[2K\x9b1A\u202e"))
 
     def told() -> str:
@@ -196,8 +193,10 @@ def test_nothing_that_others_say_is_obeyed(
 
 
 @pytest.mark.parametrize("head", [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 9999\r\n\r\n"])
-def test_a_scheduler_that_answers_too_slowly(head: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The limit is for the whole answer, its head and its body, not for each byte."""
+def test_a_response_that_trickles_in_times_out(
+    head: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The timeout covers the whole response, headers and body, not each byte."""
 
     def dribble(connection: socket.socket) -> None:
         connection.sendall(head or b"HTTP/1.1 200 OK\r\nX: ")
@@ -211,11 +210,10 @@ def test_a_scheduler_that_answers_too_slowly(head: bytes, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("before", [True, False])
-def test_the_operators_word_is_carried_with_the_token(
+def test_a_change_is_sent_with_the_token_from_a_file_or_the_environment(
     leader: Scheduler, tmp_path: Path, before: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """From a file or the environment; flags stand where one likes.  A refusal is the scheduler's
-    own line."""
+    """Flags may precede or follow the command.  A refusal quotes the scheduler's message."""
     file = tmp_path / "token"
     file.write_text(TOKEN + "\n")
     flags = [f"-token-file={file}", f"-admin={leader.address}"]
@@ -228,10 +226,10 @@ def test_the_operators_word_is_carried_with_the_token(
     assert capsys.readouterr().out == ""
 
 
-def test_who_may_not_read_the_token_may_still_look(
+def test_status_works_even_if_the_token_file_is_unreadable(
     leader: Scheduler, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The environment names its file for all commands, and only some need it."""
+    """The environment sets the token file for all commands, but only some need it."""
     environment = {"ETCD_MESOS_TOKEN_FILE": str(tmp_path), "ETCD_MESOS_ADMIN": leader.address}
     ctl.run(["status"], environment)
     assert "c: unknown" in capsys.readouterr().out
@@ -239,9 +237,9 @@ def test_who_may_not_read_the_token_may_still_look(
         ctl.run(["forget", "c"], environment)
 
 
-def test_a_file_that_is_not_there_is_not_restored(leader: Scheduler, tmp_path: Path) -> None:
-    """It is refused at once; a restore would begin, and be given up."""
-    # Quoted, as Docker hands on what stands in a file.
+def test_restoring_a_missing_file_is_refused_at_once(leader: Scheduler, tmp_path: Path) -> None:
+    """Otherwise the restore would start and then be abandoned."""
+    # The token is quoted, because Docker keeps the quotes of an environment file.
     environment = {"ETCD_MESOS_TOKEN": f'"{TOKEN}"', "ETCD_MESOS_ADMIN": leader.address}
     with pytest.raises(Refused, match=r"/.*/nope does not exist on this scheduler's host"):
         ctl.run(["restore", f"file://{tmp_path}/nope"], environment)
@@ -251,8 +249,9 @@ def test_a_file_that_is_not_there_is_not_restored(leader: Scheduler, tmp_path: P
             ctl.run(["restore", f"file://{tmp_path}/{found}"], environment)
 
 
-def test_a_cluster_is_uninstalled(capsys: pytest.CaptureFixture[str]) -> None:
-    """What the scheduler answers is printed."""
+def test_uninstall_starts_and_prints_the_schedulers_response(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     with scheduler() as running:
         environment = {"ETCD_MESOS_TOKEN": TOKEN, "ETCD_MESOS_ADMIN": running.address}
         ctl.run(["uninstall", "c"], environment)
@@ -261,10 +260,10 @@ def test_a_cluster_is_uninstalled(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize("arguments", [["-dry-run", "etcd-1", "etcd-2"], ["etcd-1", "-dry-run"]])
-def test_members_are_declared_dead_by_name(
+def test_declare_dead_refuses_an_unknown_member(
     leader: Scheduler, arguments: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A dry run needs no token; whom the scheduler does not know it does not take for dead."""
+    """Only the dry run works without a token."""
     environment = {"ETCD_MESOS_ADMIN": leader.address}
     ctl.run(["declare-dead", *arguments], environment)
     refused = "there is no member etcd-1; the members are: none"
@@ -281,8 +280,8 @@ def test_cancelling_needs_a_restore_in_progress(leader: Scheduler) -> None:
         ctl.run(["restore", "-cancel"], environment)
 
 
-def test_nobody_answers() -> None:
-    """One line that names every address asked; people write a space after a comma."""
+def test_the_error_names_every_address_if_no_scheduler_responds() -> None:
+    """A space after the comma is allowed."""
     with pytest.raises(NoAnswer, match=r"127.0.0.1:1 .*; 127.0.0.1:2 "):
         ctl.run(["-admin=127.0.0.1:1, 127.0.0.1:2", "status"], {})
 
@@ -307,8 +306,7 @@ def test_nobody_answers() -> None:
         (["status", "-no-such-flag"], "no-such-flag"),
     ],
 )
-def test_what_makes_no_sense_is_refused(arguments: list[str], says: str) -> None:
-    """Before anybody is asked for anything."""
+def test_invalid_arguments_are_refused_with_a_usage_error(arguments: list[str], says: str) -> None:
     with pytest.raises(BadUsage) as caught:
         ctl.run(arguments, {})
     assert says in str(caught.value)

@@ -1,4 +1,4 @@
-"""etcd-mesos-ctl explain: of words, and of how a cluster stands."""
+"""`etcd-mesos-ctl explain`, for a term and for the cluster's current state."""
 
 import re
 
@@ -34,13 +34,11 @@ def explained(capsys, word):
         ("epoch", "epoch (in the status): How many times a scheduler has taken over the cluster"),
     ],
 )
-def test_every_word_of_a_schedulers_is_known(capsys, word, says):
-    """Without asking anybody, however it is written."""
+def test_each_kind_of_term_is_explained_without_a_scheduler(capsys, word, says):
     assert says in explained(capsys, word)
 
 
-def test_a_word_may_mean_two_things(capsys):
-    """Both are told."""
+def test_a_term_with_two_meanings_shows_both(capsys):
     assert [line.split(":")[0] for line in explained(capsys, "backup").splitlines()] == [
         "backup (finding)",
         "  what to do",
@@ -48,7 +46,7 @@ def test_a_word_may_mean_two_things(capsys):
     ]
 
 
-def test_a_misspelt_word_is_guessed():
+def test_a_misspelt_term_gets_a_suggestion():
     with pytest.raises(BadUsage, match=r"'nospaec' is not a term of .*: did you mean nospace .*\?"):
         ctl.run(["explain", "nospaec"], {})
 
@@ -67,13 +65,12 @@ def test_an_alert_prints_its_runbook(capsys, rule):
 
 
 @pytest.mark.parametrize("word", ["EtcdQuorumLoss", "etcd-quorum-lost", "QuorumLost"])
-def test_a_misspelt_alert_is_guessed(capsys, word):
+def test_a_misspelt_alert_gets_a_suggestion(capsys, word):
     with pytest.raises(BadUsage, match=r"did you mean .*EtcdQuorumLost"):
         explained(capsys, word)
 
 
-def test_without_a_word_the_present_is_explained(capsys):
-    """The phase, and each thing that is waited for."""
+def test_without_a_term_the_current_phase_and_wait_reasons_are_explained(capsys):
     lines = said(capsys, ONE_DEAD, "explain").splitlines()
     assert lines[0].startswith("c: at risk since ")
     assert lines[3].startswith("reconfiguring (phase): ")
@@ -82,7 +79,7 @@ def test_without_a_word_the_present_is_explained(capsys):
 
 
 def test_the_same_advice_is_given_once(capsys):
-    """After a majority is lost, the same page would stand there twice."""
+    """After quorum is lost, two reasons refer to the same runbook."""
     lost = (
         "given healthy\netcd etcd-1 leader=none progress=lost\nunreachable etcd-2 etcd-3\ntick 20"
     )
@@ -93,8 +90,8 @@ def test_the_same_advice_is_given_once(capsys):
     assert text.count("reseed -dry-run") == 1
 
 
-def test_whatever_explanations_refer_to_is_printed(capsys):
-    """No page has to be looked for: an installation may have come without a browser."""
+def test_every_referenced_section_of_the_manual_can_be_printed(capsys):
+    """The operator's machine may have no browser."""
     ctl.run(["explain", "etcd.md#the-quota"], {})
     text = capsys.readouterr().out
     assert text.startswith("When the database reaches its quota, etcd rejects all writes.")

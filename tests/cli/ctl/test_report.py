@@ -12,7 +12,7 @@ from tests.support.admin_stand import TOKEN, TOKENS, scheduler
 
 
 def packed(path):
-    """By name, without the folder that all are in."""
+    """Return the text of each file in the archive, by its name without the top folder."""
     with tarfile.open(path) as archive:
         return {
             name.partition("/")[2]: archive.extractfile(name).read().decode()
@@ -20,8 +20,8 @@ def packed(path):
         }
 
 
-def test_it_has_what_is_known_and_no_token(tmp_path):
-    """Readable for its owner alone; what could not be had is named, with the reason."""
+def test_a_report_contains_the_clusters_state_but_no_token(tmp_path):
+    """Only its owner can read it.  It lists each missing part with the reason."""
     with scheduler() as running:
         flag = f"-admin={running.address}"
         ctl.run([flag, "report", str(tmp_path / "all")], {"ETCD_MESOS_TOKEN": TOKEN})
@@ -45,7 +45,7 @@ def test_it_has_what_is_known_and_no_token(tmp_path):
         ("Authorization: Bearer abc.def-1 sent", "Authorization: Bearer *** sent"),
         ('"password":"geheim"', '"password":"***"'),
         ("?password=geheim&user=a", "?password=***&user=a"),
-        # As etcd's logs have them.
+        # These formats appear in etcd's logs.
         (
             '"msg":"invalid auth token","token":"kTaQ.12"}',
             '"msg":"invalid auth token","token":"***"}',
@@ -59,6 +59,5 @@ def test_it_has_what_is_known_and_no_token(tmp_path):
         ("http://10.0.0.1:2379 and etcd@home", "http://10.0.0.1:2379 and etcd@home"),
     ],
 )
-def test_what_looks_like_a_secret_is_left_out(text, left):
-    """Whoever wrote it into a log."""
+def test_text_that_looks_like_a_secret_is_masked(text, left):
     assert without_secrets(text) == left

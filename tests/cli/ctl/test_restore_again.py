@@ -65,12 +65,12 @@ def test_wait_follows_the_restore_in_progress(story, arguments, then, status, re
 
 
 @pytest.mark.parametrize("other", [name_at(60), "-at=5", "-without-leased"])
-def test_wait_does_not_take_another_restore_for_its_own(other):
+def test_wait_is_refused_while_a_different_restore_is_in_progress(other):
     with cluster(BEGUN) as running, pytest.raises(Refused, match=f"{BACKUP} is already in progr"):
         ctl.run(["restore", other, "-over-living", "-wait"], running.environment)
 
 
-def test_a_repeat_is_announced_with_the_first_undo_backup(capsys):
+def test_a_repeated_restore_warns_and_names_the_first_undo_backup(capsys):
     with cluster(RESTORED) as running:
         _, other = on_a_terminal(running.environment, f"restore {name_at(60)} -over-living")
         _, screen = on_a_terminal(running.environment, f"restore {BACKUP} -over-living")

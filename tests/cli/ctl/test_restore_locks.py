@@ -32,7 +32,9 @@ LOCK, TAKEN = (Entry(key=b"k", value=value, lease=7) for value in (b"a", b"b"))
         ([PLAIN], [OTHER], "", ""),
     ],
 )
-def test_the_effect_on_a_key(backup, present, effect, effect_without_leased):
+def test_leased_keys_are_classified_as_overwritten_deleted_or_created(
+    backup, present, effect, effect_without_leased
+):
     for without_leased, expected in (False, effect), (True, effect_without_leased):
         changes = leased_changes(backup, present, without_leased=without_leased)
         assert "".join(name for name, keys in changes.items() if keys.count) == expected
@@ -47,7 +49,7 @@ def test_many_events_do_not_hide_a_lock():
 
 
 def overlap(*ttls):
-    """The warning for a cluster that has a plain key, and a lock with each of these TTLs."""
+    """Return the warning for a cluster with a plain key and one lock for each of `ttls`."""
     by_lease = dict(enumerate(ttls, 1))
     locks = [Entry(key=b"lock\n%d" % lease, value=b"", lease=lease) for lease in by_lease]
     leases = ClusterLeases()
@@ -75,7 +77,7 @@ def test_the_dry_run_and_the_confirmation_warn_of_two_holders(story, capsys):
         assert "up to one TTL" in output
 
 
-def test_says_why_there_is_no_comparison(capsys):
+def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
     with cluster(BACKED_UP) as running:
         _, screen = on_a_terminal(running.environment, "restore -over-living")
         del running.environment["ETCD_MESOS_TOKEN"]
@@ -88,7 +90,7 @@ def test_says_why_there_is_no_comparison(capsys):
 
 @pytest.mark.parametrize("wanted", [False, True])
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
-def test_the_choice_is_saved_only_if_it_is_made(story, wanted):
+def test_without_leased_is_stored_in_the_record_only_if_set(story, wanted):
     """Older schedulers refuse a record that has the field."""
     with cluster(story) as running:
         ctl.run(["restore", "-over-living", f"-without-leased={wanted}"], running.environment)
@@ -99,7 +101,7 @@ def test_the_choice_is_saved_only_if_it_is_made(story, wanted):
     assert (b"without_leased" in stored) == wanted
 
 
-def test_an_older_scheduler_cannot_ignore_the_flag(capsys):
+def test_without_leased_is_refused_if_the_scheduler_is_too_old(capsys):
     restore = {"name": "restore", "parameters": {"properties": {"over_living": {}}}}
     answers = {
         "/stats": {"role": "leader", "why": ""},

@@ -1,4 +1,4 @@
-"""etcd-mesos-ctl restore -prefix, where members are not as usual."""
+"""`etcd-mesos-ctl restore -prefix` in unusual setups."""
 
 from __future__ import annotations
 
@@ -18,9 +18,11 @@ from tests.support.waiting import until
 
 
 @pytest.mark.real
-def test_on_the_way_to_tls(tmp_path, monkeypatch):
-    """Members take clients with TLS and without, and tell them the address for those without.
-    There etcd 3.4 does not always answer."""
+def test_keys_are_restored_during_the_migration_to_tls(tmp_path, monkeypatch):
+    """Members accept both TLS and plain clients, and advertise the plain URL.
+
+    etcd 3.4 does not always respond at that URL.
+    """
     monkeypatch.chdir(tmp_path)
     ctl.run(["ca", "init"], {})
     ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
@@ -84,8 +86,8 @@ def test_warns_and_continues_if_no_backup_can_be_requested(tmp_path, capsys, cha
     assert why in warning
 
 
-def test_an_s3_address_means_the_schedulers_servers():
-    """As it does to the scheduler itself, and not those of AWS; unless somebody says otherwise."""
+def test_an_s3_address_defaults_to_the_schedulers_endpoint():
+    """The default is not AWS.  A flag overrides the scheduler's setting."""
     told = {"target": "s3://b/x", "s3_endpoint": "http://store:9000", "s3_region": "eu-west-1"}
     given = RepositoryConfig(backup_s3_region="eu-north-1")
     with closing(Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": told})) as there:

@@ -41,14 +41,14 @@ MOVES_OUT = "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3
 
 @contextmanager
 def admin(story, events=None):
-    """The address of a scheduler whose cluster is as `story` leaves it."""
+    """Play `story`, and yield the address of an admin interface for the resulting cluster."""
     with showing([staged(story)], events) as address:
         yield address
 
 
 @contextmanager
 def showing(shown, events=None):
-    """The same; the cluster is as the last of `shown` says."""
+    """Yield the address of an admin interface that serves the last (model, time) in `shown`."""
     if events is None:
         events = EventLog()
         events.add(HistoryEntry(kind=HistoryKind.MEMBER, text="etcd-2 ended", warning=True), 0.0)
@@ -73,26 +73,25 @@ def test_volumes_are_reported_as_unknown_without_a_record(capsys):
 
 
 def on_a_terminal(*arguments, columns=80, **environment):
-    """What the program writes there."""
-    ours, theirs = pty.openpty()
-    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
+    """Run etcd-mesos-ctl on a pseudo-terminal, and return its output."""
+    master_fd, slave_fd = pty.openpty()
+    fcntl.ioctl(slave_fd, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     program = [sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()", *arguments]
     variables = {"PATH": os.environ["PATH"], "TERM": "xterm", **environment}
-    with subprocess.Popen(program, stdin=theirs, stdout=theirs, env=variables) as process:
-        os.close(theirs)
+    with subprocess.Popen(program, stdin=slave_fd, stdout=slave_fd, env=variables) as process:
+        os.close(slave_fd)
         written = b""
         while True:
             try:
-                written += os.read(ours, 65536)
-            except OSError:  # its end of the terminal was closed
+                written += os.read(master_fd, 65536)
+            except OSError:  # the program has closed the terminal
                 break
         assert process.wait() == 0
-    os.close(ours)
+    os.close(master_fd)
     return written.decode().replace("\r\n", "\n")
 
 
-def test_a_status_fits_a_terminal():
-    """No line is longer than the terminal is wide, and what fails stands out; NO_COLOR is heard."""
+def test_status_fits_the_terminal_width_and_respects_no_color():
     with admin(ONE_DEAD) as address:
         flag = f"-admin={address}"
         coloured = on_a_terminal(flag, "status")
@@ -106,7 +105,7 @@ def test_a_status_fits_a_terminal():
 
 
 def test_a_command_can_be_pasted_from_a_terminal():
-    """A line that was broken would start another etcd than the one that is meant."""
+    """A badly wrapped command would start etcd with the wrong arguments."""
     with admin(MOVES_OUT) as address:
         shown = on_a_terminal(f"-admin={address}", "status", NO_COLOR="1", columns=60)
         command = Connection(address).get("status")["outside"]["start"]
@@ -114,8 +113,7 @@ def test_a_command_can_be_pasted_from_a_terminal():
     assert shlex.split(pasted) == shlex.split(command)
 
 
-def test_a_narrow_terminal_hides_nothing_to_copy():
-    """Hosts differ there, too, and addresses and names are whole."""
+def test_a_narrow_table_keeps_urls_whole_and_hosts_distinct():
     hosts = [f"10.20.30.{n}" for n in range(3)]
     rows = [{"name": "etcd-1", "host": host, "url": f"http://{host}:31001"} for host in hosts]
     columns = {"NAME": "name", "HOST": "host", "URL": "url"}
@@ -127,8 +125,8 @@ def test_a_narrow_terminal_hides_nothing_to_copy():
     assert max(map(len, table(long, columns, 45).splitlines())) == 45
 
 
-def test_elsewhere_lines_stay_whole(capsys):
-    """Programs look for something in them, and understand no colours."""
+def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
+    """Scripts search these lines."""
     lines = said(capsys, ONE_DEAD, "status").splitlines()
     assert re.fullmatch(r"c: at risk since .*  Clients can write: 2 of 3 members up\.", lines[0])
     assert lines[1] == "Now: replacing a member, step 1 of 6: remove etcd-2; then find an agent"
@@ -160,7 +158,7 @@ def test_a_possible_loss_comes_first_in_status_and_explain(capsys):
             assert re.fullmatch("WARNING: .* after revision 70: .* acknowledge", second)
 
 
-def test_an_incident_is_one_entry_that_opens_to_its_events(capsys):
+def test_incidents_prints_a_summary_and_with_an_id_also_the_events(capsys):
     """The scheduler was suspended while the outage ended, so its length is an upper bound."""
     events, start = EventLog(), datetime(2026, 1, 1, tzinfo=UTC)
     for seconds, state in ((0, "healthy"), (60, "down"), (70, "unknown"), (385, "healthy")):
@@ -188,8 +186,7 @@ def test_an_incident_is_one_entry_that_opens_to_its_events(capsys):
     assert [line.split()[-1] for line in listed] == ["down", "unknown", "healthy"]
 
 
-def test_a_pipe_gets_what_has_changed():
-    """Once the whole status, then a line for each piece of news: seconds that pass are none."""
+def test_piped_watch_prints_the_full_status_once_and_then_only_changes():
     shown = [staged(HEALTHY)]
     program = [sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()"]
     with showing(shown) as address:
@@ -213,8 +210,7 @@ def test_a_pipe_gets_what_has_changed():
     [("status", "status"), ("members", "members"), ("events", "events")],
 )
 @pytest.mark.parametrize(("form", "load"), [("json", json.loads), ("yaml", yaml.safe_load)])
-def test_programs_get_what_the_api_says(capsys, command, path, form, load):
-    """-o gives the bodies of /v1."""
+def test_json_and_yaml_output_equal_the_api_response(capsys, command, path, form, load):
     with admin(HEALTHY) as address:
         client = Connection(address)
         ctl.run([f"-admin={address}", command, "-o", form], {})
@@ -234,8 +230,8 @@ def test_programs_get_what_the_api_says(capsys, command, path, form, load):
         (("-type=backup",), []),
     ],
 )
-def test_events_can_be_chosen(capsys, flags, shown):
-    """By time, member and type; the tasks of a member are its own."""
+def test_events_are_filtered_by_time_member_and_type(capsys, flags, shown):
+    """-member also matches the member's tasks."""
     events, now = EventLog(), datetime.now(UTC)
     for hours, kind, text in (
         (5, HistoryKind.MEMBER, "etcd-12 is voter"),
@@ -266,8 +262,7 @@ def test_a_repeated_event_is_one_line_with_a_count(capsys):
     assert (repeat.kind, repeat.body["id"], repeat.body["count"]) == ("repeat", first.body["id"], 4)
 
 
-def test_scripts_wait_until_all_is_well(capsys):
-    """At once if it is; a limit ends in the reason why it is not."""
+def test_wait_healthy_succeeds_or_times_out_with_the_reason(capsys):
     assert said(capsys, HEALTHY, "wait", "healthy") == "all 3 members are healthy\n"
     with pytest.raises(WaitTimeout, match="not healthy within 1s: reconfiguring, removing etcd-2"):
         said(capsys, ONE_DEAD, "wait", "healthy", "-timeout=1s")
@@ -277,8 +272,7 @@ def test_scripts_wait_until_all_is_well(capsys):
         said(capsys, HEALTHY, "wait", "ready")
 
 
-def test_that_time_passes_is_no_news(capsys):
-    """Who waits reads what happens, not a line for each second until a reseed."""
+def test_wait_prints_a_reseed_countdown_only_once(capsys):
     silent = "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20"
     lost = "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false\ntick 10"
     model, then = staged(f"{silent}\n{lost}")
@@ -294,18 +288,17 @@ def test_that_time_passes_is_no_news(capsys):
     assert "from the best survivor in 2" in line
 
 
-def test_a_cluster_that_has_moved_out_does_not_end(capsys):
-    """Its record does, and what ran here."""
+def test_members_are_listed_as_external_after_a_move_out(capsys):
+    """The record and the tasks are gone, but the cluster still runs."""
     script = Path(__file__).parents[2] / "cluster" / "scripts" / "move_out.txt"
     story = "\n".join(told for told, led_to in blocks(script.read_text()) if led_to is not None)
-    shown = said(capsys, f"{story}\ntick 60", "members")  # nobody asks them any more
+    shown = said(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
     assert [line.split()[::2][:2] for line in shown.splitlines()[1:]] == [
         [name, "outside"] for name in "xyz"
     ]
 
 
-def test_endpoints_are_for_etcdctl(capsys):
-    """Of those that serve; where none does, that is no empty list but a failure."""
+def test_endpoints_lists_serving_members_and_fails_if_there_are_none(capsys):
     first, second, third = (f"http://10.0.0.{n}:31001" for n in (97, 98, 99))
     assert said(capsys, HEALTHY, "endpoints") == f"{first},{second},{third}\n"
     assert said(capsys, ONE_DEAD, "endpoints") == f"{first},{third}\n"

@@ -1,4 +1,4 @@
-"""What `-wait` makes of the statuses that come in, one after the other."""
+"""How `-wait` derives an operation's outcome from successive statuses."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from tests.cluster.stage import Stage
 
 
 def status(stage: Stage, story: str) -> dict[str, Any]:
-    """After the next lines of the story."""
+    """Play the lines of `story`, and return the resulting status."""
     stage.play(story)
     assert stage.model is not None
     return v1.status(stage.model, stage.now)
 
 
-def test_a_run_that_ends_as_the_last_one_did_has_ended() -> None:
-    """Two that fail in the same way differ in when they began."""
+def test_a_second_identical_defrag_failure_ends_the_wait() -> None:
+    """The two runs differ only in their start time."""
     stage = Stage()
     failing = "defrag\ntick 4\noutcome failed defragment\ntick 1"
     before = status(stage, f"given healthy\n{failing}")
@@ -28,8 +28,7 @@ def test_a_run_that_ends_as_the_last_one_did_has_ended() -> None:
         outcomes.defragmented(before)(status(stage, f"tick 2\n{failing}"))
 
 
-def test_a_replacement_that_was_taken_back_is_not_waited_for() -> None:
-    """Nothing would come any more."""
+def test_the_wait_fails_if_the_replacement_is_cancelled() -> None:
     stage, replaced = Stage(), outcomes.replaced("etcd-2")
     assert replaced(status(stage, "given healthy\nreplace etcd-2")) is None
     with pytest.raises(OperationFailed, match="etcd-2 stays"):
@@ -49,16 +48,15 @@ def test_a_replacement_is_waited_for_until_it_is_done() -> None:
     assert told == [None, None, None, "etcd-2 has been replaced"]
 
 
-def test_nobody_waits_for_members_to_move_in_while_they_move_out() -> None:
-    """Somebody else has thought better of it."""
+def test_the_wait_for_a_move_in_fails_if_a_move_out_cancels_it() -> None:
     stage = Stage()
     assert outcomes.moved_in(status(stage, "given-outside a b c\nmove-in")) is None
     with pytest.raises(OperationFailed, match="move-in was cancelled"):
         outcomes.moved_in(status(stage, "move-out"))
 
 
-def test_a_pause_that_was_ended_before_it_began_is_not_waited_for() -> None:
-    """What is under way is finished first, and somebody else may need the cluster looked after."""
+def test_the_wait_for_a_pause_fails_if_resume_comes_first() -> None:
+    """A pause waits for the operation in progress, and another operator may resume meanwhile."""
     stage, paused = Stage(), outcomes.paused(0)
     assert paused(status(stage, "given healthy\nreplace etcd-2\noffers d\npause")) is None
     with pytest.raises(OperationFailed, match="ended the pause"):
@@ -75,8 +73,8 @@ tick 2"""
 
 
 @pytest.mark.parametrize("waited_for", [outcomes.restored, outcomes.reseeded])
-def test_what_ended_with_its_scheduler_is_not_waited_for(waited_for: Any) -> None:
-    """The next one may have taken over before anything was seen of it."""
+def test_the_wait_fails_if_a_scheduler_failover_drops_the_operation(waited_for: Any) -> None:
+    """The next scheduler may take over before the wait has seen the operation."""
     stage = Stage()
     outcome = waited_for(status(stage, "given healthy backups=yes\ncatalogue 1800\nset_back"))
     with pytest.raises(OperationFailed):

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.real
 
 @contextmanager
 def registered(url, framework, address):
-    """A scheduler at `address` takes part in the election of that framework."""
+    """Register a scheduler at `address` in the election of `framework`."""
     place = ZooKeeperUrl.parse(url)
     with closing(ZooKeeperSession(place)) as session:
         contender = Contender(host="node1", pid=1, admin=address)
@@ -48,8 +48,8 @@ def answers(*arguments):
     return True
 
 
-def test_schedulers_are_found_beside_the_record(capsys, tmp_path):
-    """By what -zk-framework-persist says; where several clusters are, one is to be named."""
+def test_schedulers_are_found_at_the_zookeeper_path_of_the_record(capsys, tmp_path):
+    """If several clusters share the path, the operator must name one."""
     url = shared(1).url(f"/ctl-{uuid.uuid4().hex}")
     with pytest.raises(NoAnswer, match="no scheduler is running: none is registered at zk://"):
         status(url)
@@ -67,7 +67,7 @@ def test_schedulers_are_found_beside_the_record(capsys, tmp_path):
 
 
 def test_all_clusters_of_a_path_are_listed(capsys):
-    """Whose schedulers do not answer, too."""
+    """This includes clusters whose schedulers do not respond."""
     url = shared(1).url(f"/ctl-{uuid.uuid4().hex}")
 
     def listed():
@@ -89,8 +89,7 @@ def test_all_clusters_of_a_path_are_listed(capsys):
     assert "127.0.0.1:1 does not answer" in second[2]
 
 
-def test_a_zookeeper_with_tls(tmp_path, capsys):
-    """By its authority, and a certificate of ours if it wants one."""
+def test_schedulers_are_found_through_a_zookeeper_with_mutual_tls(tmp_path, capsys):
     servers = shared(1)
     path = f"/ctl-{uuid.uuid4().hex}"
     with (
@@ -107,8 +106,8 @@ def test_a_zookeeper_with_tls(tmp_path, capsys):
     assert capsys.readouterr().out.startswith("c: unknown")
 
 
-def test_mesos_masters_are_no_schedulers():
-    """The path beside it is easily taken for the other."""
+def test_the_path_of_the_mesos_masters_is_refused():
+    """It is easily confused with the schedulers' path."""
     place = ZooKeeperUrl.parse(shared(1).url(f"/ctl-{uuid.uuid4().hex}"))
     with closing(ZooKeeperSession(place)) as session:
         session.ask(lambda client: client.exists_async("/"), wait_seconds=60)
@@ -117,8 +116,7 @@ def test_mesos_masters_are_no_schedulers():
             status(place)
 
 
-def test_a_record_that_is_not_for_everybody():
-    """It is said who may not read it, and how somebody else asks."""
+def test_an_acl_error_explains_how_to_pass_credentials():
     path = f"/ctl-{uuid.uuid4().hex}"
     ours = ZooKeeperUrl.parse(shared(1).url(path)).with_credentials("u", "secret")
     with closing(ZooKeeperSession(ours)) as session:
@@ -129,8 +127,7 @@ def test_a_record_that_is_not_for_everybody():
         status(shared(1).url(path).replace("zk://", "zk://u:secret@"))
 
 
-def test_no_zookeeper_answers(monkeypatch):
-    """One line that names the place; a password in it is masked."""
+def test_a_connection_error_names_the_url_and_masks_its_password(monkeypatch):
     monkeypatch.setattr("etcdmesos.client.zookeeper.CONNECT_SECONDS", 0.2)
     with pytest.raises(NoAnswer, match=r"zk://u:\*\*\*@127.0.0.1:1/x: no connection to ZooKeeper"):
         status("zk://u:secret@127.0.0.1:1/x")

@@ -12,7 +12,7 @@ def run(module, folder, *arguments):
     return done.returncode, done.stderr
 
 
-def test_it_draws_beside_the_chart_and_nothing_else(tmp_path):
+def test_the_command_writes_only_a_diagram_next_to_the_chart(tmp_path):
     chart = tmp_path / "lamp.yaml"
     chart.write_text(GOOD)
     module = "etcdmesos.statemachine"
@@ -32,7 +32,7 @@ def test_it_draws_beside_the_chart_and_nothing_else(tmp_path):
 
 
 def test_the_projects_own_command_leaves_other_projects_alone(tmp_path):
-    """Where it was used for charts of one's own, it goes on drawing those."""
+    """In another project, it still draws that project's charts."""
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs" / "commands.md").write_text("mine")
     (tmp_path / "statecharts").mkdir()

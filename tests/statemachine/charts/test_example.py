@@ -1,4 +1,4 @@
-"""The controller of docs/library/statemachine.md runs unchanged, whatever happens to it."""
+"""The example of docs/library/statemachine.md works, and mistakes planted in it are found."""
 
 import os
 import subprocess
@@ -30,13 +30,13 @@ SEEDED = settings(
 
 
 def blocks(*replaced):
-    """What the page has people write: the chart, and the code in its order."""
+    """Return the page's code blocks in order, starting with the chart."""
     return pages.blocks(PAGE, *replaced)
 
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    """Runs code of the page, in which something may be replaced; returns all its names."""
+    """Return a function that runs the page's code after replacements, and returns its globals."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
 
@@ -46,7 +46,7 @@ def run(tmp_path, monkeypatch):
         Path("failover.py").write_text(code[0])
         scope = {"__name__": "failover"}
         for text in code[:only]:
-            exec(text, scope)  # noqa: S102 - what the page tells people to write
+            exec(text, scope)  # noqa: S102 - the code is from our own manual
         return scope
 
     yield run_page
@@ -54,7 +54,7 @@ def run(tmp_path, monkeypatch):
 
 
 def test_the_example_runs(run):
-    """Every line of code on the page, with the outcomes shown."""
+    """This runs all code on the page, including its assertions."""
     example = run()
     before = example["start"](None, 0.0)
     step = Step(model=before, commands=(example["Promote"](server="db-2"),))
@@ -81,7 +81,7 @@ def test_a_variant_keeps_the_invariants(run):
     assert careless.without_invariants().step(*arguments).model.phase == "fencing"
 
 
-def test_the_example_bears_any_order(run):
+def test_the_example_passes_its_random_order_test(run):
     case = run()["TestFailover"]
     case.settings = settings(SEEDED, max_examples=100, stateful_step_count=40)
     case("runTest").runTest()
@@ -93,7 +93,7 @@ test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
 """
 
 
-def test_the_example_goes_on_after_kill_9(tmp_path):
+def test_the_example_resumes_after_kill_9_without_fencing_again(tmp_path):
     """In production: the primary is silent, and the process dies between fencing and promoting."""
     chart, code, *_, production, _ = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
     (tmp_path / "failover.yaml").write_text(chart)
@@ -165,8 +165,8 @@ TRAPS = {
 }
 
 
-def test_an_observation_that_ends_nothing_is_found(run):
-    """Its command would be under way for ever, and never be asked for again."""
+def test_an_observation_that_does_not_complete_its_command_is_reported(run):
+    """The command would stay in progress forever, and never be requested again."""
     seen = [
         ("  fence_done:", "  seen: x\n  fence_done:"),
         ("{trigger: check_done", "{trigger: [seen, check_done]"),
@@ -183,7 +183,7 @@ def test_an_observation_that_ends_nothing_is_found(run):
 
 
 @pytest.mark.parametrize(("planted", "said"), TRAPS.values(), ids=TRAPS)
-def test_each_trap_is_found(run, planted, said):
+def test_each_planted_mistake_is_found(run, planted, said):
     example = run(*planted, only=1)
     world = faulty_world(
         example["controller"],

@@ -56,7 +56,6 @@ def chart(note: Callable[[Context], Context] = lambda d: (*d, "note")) -> Chart[
 
 
 def test_several_events_may_share_a_transition() -> None:
-    """Whatever can be said of one event, can be said of a list."""
     rung = "  - {trigger: rung, source: '*', why: nobody is at home}\n"
     shared = TEXT.replace("trigger: pushed, source: open", "trigger: [pushed, rung], source: open")
     text = shared.replace(rung, rung.replace("'*'", "shut"))
@@ -64,8 +63,8 @@ def test_several_events_may_share_a_transition() -> None:
     assert [door.fire("open", event, ()).state for event in ("pushed", "rung")] == ["shut"] * 2
 
 
-def test_the_first_transition_whose_conditions_hold_is_made() -> None:
-    """They are tried in the order written, and so are the actions."""
+def test_the_first_transition_whose_conditions_hold_is_taken() -> None:
+    """Transitions are tried in the order written, and actions run in the order written."""
     transitions = definition().transitions
     assert chart().fire("shut", "pushed", ()) == Fired(
         state="open", context=("note", "greet"), transition=transitions[0]
@@ -84,7 +83,6 @@ def test_an_ignored_event_changes_nothing() -> None:
 
 
 def test_a_transition_may_lead_to_its_own_state() -> None:
-    """It happens, and the state is as it was."""
     assert chart().fire("open", "painted", ()).state == "open"
 
 
@@ -96,15 +94,13 @@ def test_an_impossible_event_is_an_error_that_says_why() -> None:
 
 
 @pytest.mark.parametrize(("state", "event"), [("shut", "kicked"), ("ajar", "pushed")])
-def test_a_word_the_chart_does_not_know_is_illegal(state: str, event: str) -> None:
-    """An event or a state outside the chart is an IllegalEvent, never a silent nothing."""
+def test_an_unknown_state_or_event_is_illegal(state: str, event: str) -> None:
     with pytest.raises(IllegalEvent):
         chart().fire(state, event, ())
 
 
 @pytest.mark.parametrize("error", [ZeroDivisionError("x"), KeyError("x"), ValueError("x")])
-def test_an_action_that_raises_leaves_no_trace(error: Exception) -> None:
-    """The action's own error comes out as it is, and the next event starts afresh."""
+def test_an_actions_error_propagates_and_the_chart_stays_usable(error: Exception) -> None:
     failing = [True]
 
     def note(context: Context) -> Context:
@@ -120,8 +116,7 @@ def test_an_action_that_raises_leaves_no_trace(error: Exception) -> None:
     assert tried.fire("shut", "pushed", ()).context == ("note", "greet")
 
 
-def test_a_late_action_that_raises_leaves_the_state() -> None:
-    """Not even the last action's failure leaves a half-made change of state behind."""
+def test_an_error_in_the_last_action_leaves_no_partial_state_change() -> None:
 
     def greet(context: Context) -> Context:
         raise RuntimeError("nobody there")
@@ -151,8 +146,8 @@ def test_threads_may_share_a_chart() -> None:
 
 
 @pytest.mark.parametrize("name", ["planned", "reviewed"])
-def test_no_event_happens_by_itself(name: str) -> None:
-    """Whatever it is called: old charts have these names for what comes after every event."""
+def test_events_named_planned_or_reviewed_are_not_automatic(name: str) -> None:
+    """Charts of the first release use these names for the steps that follow every event."""
     actions = dict.fromkeys(("note", "greet"), lambda context: context)
     door = parse(TEXT.replace("pushed", name), "door.yaml")
     controller: Controller[Any, Stateful, None] = Controller(door, {"free": bool}, actions)
@@ -160,8 +155,7 @@ def test_no_event_happens_by_itself(name: str) -> None:
     assert step.model.phase == "shut"
 
 
-def test_a_condition_may_return_anything_with_a_truth() -> None:
-    """Its truth counts, whatever its type."""
+def test_a_condition_may_return_any_truthy_or_falsy_value() -> None:
     truthy: Any = lambda d: list(d)  # noqa: E731
     tried: Chart[Context] = Chart(
         definition(), {"free": truthy}, {"note": lambda d: d, "greet": lambda d: d}
@@ -181,8 +175,8 @@ def test_firing_keeps_nothing_between_events() -> None:
     ]
 
 
-def test_conditions_are_asked_once() -> None:
-    """Conditions may be costly: of a transition that is made, each was asked a single time."""
+def test_a_condition_is_evaluated_only_once() -> None:
+    """Conditions may be expensive."""
     asked = []
 
     def unlocked(context: Context) -> bool:

@@ -1,4 +1,4 @@
-"""An invariant rejects a step in whichever way it objects."""
+"""An invariant can reject a step by returning or yielding a violation in several forms."""
 
 import pytest
 
@@ -28,13 +28,13 @@ def quiet_hours(_before, _step):
         (quiet_hours, "quiet_hours: too loud"),
     ],
 )
-def test_an_objection_rejects_the_step(invariant, message):
+def test_a_violation_in_any_form_rejects_the_step(invariant, message):
     with pytest.raises(InvariantBroken, match=message):
         press(invariant)
 
 
 @pytest.mark.parametrize("result", [None, True, "", [], iter(())])
-def test_a_step_without_an_objection_is_valid(result):
+def test_a_step_without_a_violation_is_valid(result):
     assert press(lambda *_: result).commands == (bell.Ring(),)
 
 

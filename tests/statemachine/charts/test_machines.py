@@ -1,4 +1,4 @@
-"""Charts of what the cluster's plans carry through: reseeds, restores, and the lives of members."""
+"""The charts of a reseed, a restore, and a member's life cycle."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.triggers import event_name
 
 STAGED = [(RESEED, ReseedStage, of_a_reseed), (RESTORE, RestoreStage, of_a_restore)]
-"""A machine, its stages as the record has them, and what can be decided."""
+"""Each machine, with the enum of its stored stages and the module of its decisions."""
 
 
 @pytest.mark.parametrize(("machine", "stages", "decisions"), STAGED)
 def test_a_chart_has_the_recorded_stages_and_every_decision(
     machine: Machine[Context], stages: type[Enum], decisions: ModuleType
 ) -> None:
-    """Whatever can be recorded or decided is in the chart, and nothing else."""
+    """The chart also has no other states or events."""
     definition = read(machine.name)
     assert set(definition.states) == {NONE, *(stage.value for stage in stages)}
     kinds = [kind for kind in vars(decisions).values() if isinstance(kind, type)]
@@ -41,7 +41,7 @@ def test_a_chart_has_the_recorded_stages_and_every_decision(
 
 
 def test_the_chart_of_a_member_has_every_step_and_event() -> None:
-    """Whatever can be recorded of a member or happen to it is in the chart, and nothing else."""
+    """The chart also has no other states or events."""
     definition = read(MEMBER.name)
     assert set(definition.states) == {step.value for step in Step}
     assert set(definition.events) - definition.automatic == set(get_args(MemberEvent))
@@ -49,7 +49,7 @@ def test_the_chart_of_a_member_has_every_step_and_event() -> None:
 
 @pytest.mark.parametrize("machine", [MEMBER, *(machine for machine, _, _ in STAGED)])
 def test_a_chart_loads_with_its_actions(machine: Machine[Any]) -> None:
-    """Names of conditions and actions resolve, and each has a sentence where it is defined."""
+    """The name of every condition and action resolves to a function with a docstring."""
     with pytest.raises(IllegalEvent, match=r"does not handle nonsense|has no state none"):
         machine.fire(NONE, "nonsense", None)
     for word in (*machine.conditions.values(), *machine.actions.values()):
@@ -71,8 +71,8 @@ def member(step: Step = Step.ADDING, member_id: str = "") -> Member:
     )
 
 
-def test_the_life_of_a_learner() -> None:
-    """It is a learner until it is seen voting; what comes late or twice changes nothing."""
+def test_a_learner_becomes_a_voter_only_when_it_is_seen_voting() -> None:
+    """A late or repeated `started` changes nothing."""
     learner, steps = member(), []
     events: tuple[MemberEvent, ...] = ("launched", "started", "started", "seen_voting", "started")
     for event in events:
@@ -89,14 +89,14 @@ def test_the_life_of_a_learner() -> None:
         advance_member(learner, "launched")
 
 
-def test_a_member_that_is_not_removed_after_all() -> None:
-    """It goes on as a voter if it ever served, and else is still waited for."""
+def test_an_abandoned_removal_returns_the_member_to_its_previous_step() -> None:
+    """It is a voter again if it ever served.  Otherwise it is still joining."""
     served, never = member(Step.VOTER, "00000000000000ab"), member(Step.JOINING)
     for before in (served, never):
         assert advance_member(advance_member(before, "removal_begun"), "removal_given_up") == before
 
 
-def test_controllers_of_several_threads_fire_at_once() -> None:
+def test_several_threads_can_fire_one_machine_at_the_same_time() -> None:
     """A program may run several controllers, each in a thread of its own."""
     both = threading.Barrier(2, timeout=10)
     actions = dict.fromkeys(RESEED.actions, _met(both))

@@ -162,22 +162,22 @@ def test_a_bad_chart_is_refused(old, new, said):
         ("source: dark, why: lamps", "source: '*', why: lamps", 14),
     ],
 )
-def test_a_mistake_has_its_line(mistake, instead_of, line):
-    """In the file that was given, whatever the chart is called."""
+def test_an_error_names_the_file_and_line_of_the_mistake(mistake, instead_of, line):
+    """The file name need not match the chart's name."""
     assert instead_of in GOOD
     with pytest.raises(BadChart, match=f"^my/lights.yaml:{line}: "):
         Chart(parse(GOOD.replace(instead_of, mistake), "my/lights.yaml"), CONDITIONS, ACTIONS)
 
 
-def test_a_forgotten_dest_is_called_that():
+def test_the_error_for_an_unreachable_state_mentions_dest():
     with pytest.raises(
         BadChart, match=r":8: state bright is never reached: no reachable transition .* dest"
     ):
         load(GOOD.replace("dest: bright, ", ""))
 
 
-def test_events_are_those_of_the_classes():
-    """A misspelt one would never come, and one that was forgotten could not be taken in."""
+def test_the_charts_events_must_match_the_event_classes():
+    """A misspelt event would never occur, and a missing one could not be handled."""
 
     class Pressed(Event): ...
 
@@ -203,8 +203,8 @@ def test_events_are_those_of_the_classes():
         controller([Pressed, Struck, type("Seen", (Event,), {})])
 
 
-def test_the_chart_may_name_what_others_are_made_from():
-    """A class of events or commands is posted or asked for itself, too, if the chart says so."""
+def test_the_chart_may_name_a_base_class_of_events_or_commands():
+    """The base class then counts as an event or command itself, alongside its subclasses."""
 
     class Pressed(Event): ...
 
@@ -233,28 +233,28 @@ def test_the_chart_may_name_what_others_are_made_from():
 
 
 @pytest.mark.parametrize("name", ["on", "off", "yes", "no"])
-def test_words_are_words(name):
-    """Old YAML takes these for truth values."""
+def test_on_off_yes_and_no_are_valid_state_names(name):
+    """YAML 1.1 reads them as booleans."""
     assert name in parse(GOOD.replace("dark", name), ORIGIN).states
 
 
-def test_a_program_may_have_taught_yaml_words_of_its_own(monkeypatch):
-    """By add_implicit_resolver, as many do for the environment's variables."""
+def test_a_chart_loads_despite_the_programs_own_yaml_resolvers(monkeypatch):
+    """Many programs call add_implicit_resolver to expand environment variables."""
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     known = {**loader.yaml_implicit_resolvers, None: [("!env", re.compile(r"\$"))]}
     monkeypatch.setattr(loader, "yaml_implicit_resolvers", known)
     assert "dark" in parse(GOOD, ORIGIN).states
 
 
-def test_elsewhere_is_where_nothing_else_is_said():
-    """So nobody has to list the states again when one is added."""
+def test_elsewhere_means_every_state_without_another_entry():
+    """A new state then needs no change to that entry."""
     row = "{trigger: [pressed, struck], source: broken"
     assert parse(GOOD.replace(row, row.replace("broken", "elsewhere")), ORIGIN) == parse(
         GOOD, ORIGIN
     )
 
 
-def test_a_name_that_two_modules_have_is_not_taken():
+def test_a_function_name_that_two_modules_define_is_omitted():
     """The chart could mean either."""
     lamps, lights = ModuleType("lamps"), ModuleType("lights")
     for module, names in ((lamps, "press strike"), (lights, "press ask")):
@@ -264,8 +264,7 @@ def test_a_name_that_two_modules_have_is_not_taken():
     assert set(functions_defined_in(lamps, lights)) == {"strike", "ask"}
 
 
-def test_a_final_state_has_no_way_out():
-    """A state that the chart calls final cannot be left."""
+def test_a_transition_out_of_a_final_state_is_refused():
     row = "  - {trigger: pressed, source: broken, dest: dark, why: repaired}\nautomatic:"
     text = GOOD.replace("automatic:", row).replace("[pressed, struck]", "[struck]")
     with pytest.raises(BadChart, match="state broken is final but has an outgoing transition"):
@@ -273,8 +272,7 @@ def test_a_final_state_has_no_way_out():
 
 
 @pytest.mark.parametrize("place", ["transitions", "automatic", "reconcile", "ignored"])
-def test_entries_are_lists(place):
-    """Anything else is refused by name, not by a traceback."""
+def test_a_section_that_is_not_a_list_is_refused_by_name(place):
     lines = GOOD.splitlines()
     start = lines.index(f"{place}:")
     end = next(n for n in range(start + 1, len(lines)) if not lines[n].startswith(" "))
@@ -317,7 +315,7 @@ impossible:
 
 
 def test_charts_of_the_first_release_load():
-    """Their keys are other names for the same; they list what the controller fires as events."""
+    """They use older names for the keys, and list the automatic steps as events."""
     old, new = parse(RELEASED, ORIGIN), parse(GOOD, ORIGIN)
     assert old.transitions == new.transitions
     assert (old.states, old.invariants, old.final) == (new.states, new.invariants, new.final)

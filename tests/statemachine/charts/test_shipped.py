@@ -1,4 +1,4 @@
-"""The charts that ship: they load, and their pictures and tables are what they say."""
+"""The shipped charts load, and their generated diagrams and tables match them."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ CHARTS = sorted(path.stem for path in FOLDER.glob("*.yaml"))
 
 
 @pytest.mark.parametrize("name", CHARTS)
-def test_the_committed_picture_is_the_chart(name: str) -> None:
-    """`statecharts/<name>.md` begins with what the chart says now (`make statecharts`)."""
+def test_the_committed_diagram_matches_the_chart(name: str) -> None:
+    """If this fails, run `make statecharts`."""
     assert (FOLDER / f"{name}.md").read_text(encoding="utf-8").startswith(markdown(read(name)))
 
 
@@ -44,7 +44,7 @@ def test_the_table_has_every_cell(name: str) -> None:
 
 
 def _expected(definition: Definition, state: str, event: str) -> str:
-    """The cell worked out in another way than the picture's: from what is ignored first."""
+    """Return the expected text of a cell, computed independently of `markdown`."""
     for sign, entries in (("-", definition.ignored), ("!", definition.impossible)):
         if any(entry.trigger == event and state in entry.source for entry in entries):
             return sign
@@ -59,8 +59,7 @@ def _expected(definition: Definition, state: str, event: str) -> str:
 
 
 @pytest.mark.parametrize("name", CHARTS)
-def test_the_picture_has_every_arrow(name: str) -> None:
-    """The diagram shows exactly the changes of state that there are."""
+def test_the_diagram_has_exactly_the_charts_state_changes(name: str) -> None:
     definition = read(name)
     drawn = {
         (line.split("-->")[0].strip(), line.split("-->")[1].split(":")[0].strip())
@@ -83,14 +82,12 @@ def test_the_cluster_chart_knows_every_event_class() -> None:
     assert classes == set(definition.events) - definition.automatic
 
 
-def test_the_names_an_event_class_gets() -> None:
-    """CamelCase becomes snake_case."""
+def test_an_events_name_is_its_class_name_in_snake_case() -> None:
     assert event_name(events.TaskUpdated) == "task_updated"
     assert event_name(events.MasterStateRead) == "master_state_read"
 
 
-def test_every_condition_and_action_says_what_it_is() -> None:
-    """The chart's words are looked up in Python: each has a sentence there."""
+def test_every_condition_and_action_has_a_docstring() -> None:
     chart = Controller().chart
     assert chart.definition.name == CHART
     for word in (*chart.conditions.values(), *chart.actions.values()):
@@ -98,7 +95,7 @@ def test_every_condition_and_action_says_what_it_is() -> None:
 
 
 @pytest.mark.parametrize("name", CHARTS)
-def test_a_chart_as_json_is_the_same(name: str) -> None:
+def test_a_chart_parses_the_same_from_json_and_from_yaml(name: str) -> None:
     """The executables carry charts as JSON, which is read without a parser of YAML."""
     origin = f"statecharts/{name}.yaml"
     text = (FOLDER / f"{name}.yaml").read_text(encoding="utf-8")
@@ -106,7 +103,6 @@ def test_a_chart_as_json_is_the_same(name: str) -> None:
 
 
 @pytest.mark.parametrize(("text", "said"), [('{"a": 1, "a": 2}', "'a' twice"), ("{a", "not JSON")])
-def test_a_chart_as_json_is_refused_as_yaml_is(text: str, said: str) -> None:
-    """No key twice, and nothing that cannot be read."""
+def test_malformed_json_and_duplicate_keys_are_refused(text: str, said: str) -> None:
     with pytest.raises(BadChart, match=said):
         load(text, "statecharts/lamp.yaml")

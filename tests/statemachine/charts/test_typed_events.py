@@ -39,7 +39,7 @@ def test_the_action_gets_its_event(kind):
 @pytest.mark.parametrize(
     "kind", [Pressed, "Pressed", Pressed | CommandDone[Knock], Pressed | CommandFailed[Ring]]
 )
-def test_another_event_is_refused(kind):
+def test_an_action_on_an_event_that_it_does_not_declare_is_refused(kind):
     typed = controller.variant(count=declaring(kind))
     with pytest.raises(BadChart, match=r"bell.yaml:11: count would get ring_done, but declares"):
         typed.variant(ON_BOTH)

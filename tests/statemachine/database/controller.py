@@ -15,7 +15,7 @@ EVERY, PATIENCE = 1.0, 5.0
 
 @frozen(kw_only=True)
 class ToServer(Command):
-    """For one server, which obeys nothing of an earlier term: that is the number of promotions."""
+    """A command for one server, which rejects earlier terms.  The term counts promotions."""
 
     server: str
     term: int
@@ -64,10 +64,12 @@ def replicas(model):
 
 
 def silent(context):
+    """Return whether the primary has not responded within the timeout."""
     return context.now >= context.model.answered_at + PATIENCE
 
 
 def all_read(context):
+    """Return whether the log position of every replica is known."""
     return len(context.model.positions) == len(replicas(context.model))
 
 
@@ -76,11 +78,12 @@ def note_answer(context):
 
 
 def note_position(context):
-    read = context.event
-    return context.update(positions={**context.model.positions, read.server: read.position})
+    event = context.event
+    return context.update(positions={**context.model.positions, event.server: event.position})
 
 
 def choose(context):
+    """Choose the replica with the longest log as the next primary."""
     positions = context.model.positions
     return context.update(chosen=max(positions, key=positions.get), positions={})
 
@@ -97,6 +100,7 @@ def check(context):
 
 
 def lead(context):
+    """Ask each replica to follow the primary, and repeat that every minute."""
     model = context.model
     follow = (Follow(server=s, term=model.term, primary=model.primary) for s in replicas(model))
     return context.ask(*follow, every=60.0)
@@ -107,8 +111,8 @@ def fence(context):
 
 
 def read_positions(context):
-    left = set(replicas(context.model)) - set(context.model.positions)
-    return context.ask(*(ReadPosition(server=s, term=context.model.term) for s in sorted(left)))
+    unread = set(replicas(context.model)) - set(context.model.positions)
+    return context.ask(*(ReadPosition(server=s, term=context.model.term) for s in sorted(unread)))
 
 
 def promote(context):

@@ -28,7 +28,7 @@ TestDatabase = faulty_world(
 
 
 class Server:
-    """One of the three; it obeys the newest term that it has heard of."""
+    """A database server that rejects requests from before the newest term that it has seen."""
 
     def __init__(self, log_end):
         self.log_end, self.alive, self.term, self.role = log_end, True, 0, ""
@@ -44,7 +44,7 @@ class Server:
         self.obey(term)
 
     def fence(self, term):
-        """Also without its help."""
+        """Fence the server, which works even if it is down."""
         self.role = "fenced"
 
     def position(self, term):
@@ -59,7 +59,7 @@ class Server:
 
 
 class Charted:
-    """The one with a chart, as a program runs it."""
+    """Runs the statechart controller in a thread, with a real runtime and record file."""
 
     def __init__(self, servers, folder):
         store = RecordFile(
@@ -95,7 +95,7 @@ def threaded(servers, _folder):
 
 @pytest.fixture
 def servers(monkeypatch):
-    """Looked at often, so that nobody waits long."""
+    """Return three servers, and shorten the check interval and timeout to keep tests fast."""
     for module in (controller, with_threads):
         monkeypatch.setattr(module, "EVERY", 0.02)
         monkeypatch.setattr(module, "PATIENCE", 0.2)
@@ -107,8 +107,8 @@ def roles(servers):
 
 
 @pytest.mark.parametrize("make", [Charted, threaded])
-def test_the_replica_that_has_more_takes_over(make, servers, tmp_path):
-    """Also if it can't be promoted at once; and the old primary follows it once it is back."""
+def test_the_replica_with_the_longest_log_takes_over(make, servers, tmp_path):
+    """The old primary follows it once it is back."""
     keeper = make(servers, tmp_path)
     until(lambda: roles(servers) == {"a": "", "b": "follows a", "c": "follows a"})
     servers["a"].alive = False
@@ -118,8 +118,8 @@ def test_the_replica_that_has_more_takes_over(make, servers, tmp_path):
     keeper.close()
 
 
-def test_a_restart_changes_nothing(servers, tmp_path):
-    """Who is the primary is on record; the one with threads would take the first one for it."""
+def test_a_restarted_controller_keeps_the_promoted_primary(servers, tmp_path):
+    """The primary is stored.  The version with threads would assume the first server again."""
     keeper = Charted(servers, tmp_path)
     servers["a"].alive = False
     until(lambda: servers["b"].role == "follows c")

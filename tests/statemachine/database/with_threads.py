@@ -1,7 +1,6 @@
-"""The same as controller.py, made with `transitions` and threads.
+"""The failover of controller.py, written with `transitions` and threads for comparison.
 
-What it forgets when its process ends: that it was failing over, whom it had chosen, and what was
-under way.
+When its process exits, it forgets the failover, the chosen replica and the requests in progress.
 """
 
 import logging
@@ -22,7 +21,7 @@ class Failover:
     states = ("serving", "fencing", "choosing", "promoting")
 
     def __init__(self, servers):
-        """`servers` has, by name, what is asked of each; all of it may block and raise OSError."""
+        """Start watching `servers`, a dict by name.  Their methods may block or raise OSError."""
         self.servers = servers
         self.primary, self.term, self.chosen = SERVERS[0], 0, ""
         self.answered_at = time.monotonic()
@@ -44,19 +43,20 @@ class Failover:
     def start(self, work, *arguments):
         threading.Thread(target=work, args=arguments, daemon=True).start()
 
-    def insist(self, ask, *arguments):
-        """Ask until it is carried out, with longer and longer pauses; False once closed."""
+    def retry(self, request, *arguments):
+        """Call `request` with backoff until it succeeds.  Return its result, or None if closed."""
         pause = 1.0
         while not self.closed.is_set():
             try:
-                return ask(*arguments)
+                return request(*arguments)
             except OSError as error:
-                log.warning("%s failed: %s", ask.__name__, error)
+                log.warning("%s failed: %s", request.__name__, error)
                 self.closed.wait(pause)
                 pause = min(2 * pause, LONGEST_PAUSE)
         return None
 
     def check(self):
+        """Poll the primary until closed, and start a failover if it is silent for too long."""
         while not self.closed.wait(EVERY):
             with self.lock:
                 primary, term = self.primary, self.term
@@ -75,7 +75,7 @@ class Failover:
 
     def fence(self):
         def work(primary, term):
-            self.insist(self.servers[primary].fence, term)
+            self.retry(self.servers[primary].fence, term)
             with self.lock:
                 if not self.closed.is_set():
                     self.peer_is_master()
@@ -87,7 +87,7 @@ class Failover:
 
     def read_positions(self):
         def work(replica, term):
-            position = self.insist(self.servers[replica].position, term)
+            position = self.retry(self.servers[replica].position, term)
             with self.lock:
                 self.positions[replica] = position
                 if len(self.positions) == len(self.replicas()) and not self.closed.is_set():
@@ -99,7 +99,7 @@ class Failover:
 
     def promote(self):
         def work(chosen, term):
-            self.insist(self.servers[chosen].promote, term)
+            self.retry(self.servers[chosen].promote, term)
             with self.lock:
                 self.primary, self.term, self.answered_at = chosen, term, time.monotonic()
                 if not self.closed.is_set():
@@ -109,6 +109,8 @@ class Failover:
         self.start(work, self.chosen, self.term + 1)
 
     def lead(self):
+        """Make each replica follow the primary, retrying until it does or the term changes."""
+
         def work(replica, primary, term):
             while not self.closed.is_set() and term == self.term:
                 try:

@@ -120,7 +120,7 @@ def test_functions_run_a_coroutine_without_an_event_loop():
     port.close()
 
 
-def test_what_is_never_awaited_is_refused_at_once():
+def test_coroutines_that_would_never_be_awaited_are_refused_at_once():
     async def with_event(context, event): ...
 
     class AsyncStore(NoRecord):

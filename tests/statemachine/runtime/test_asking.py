@@ -1,4 +1,4 @@
-"""Commands that are asked for once, and mistakes that would go on for ever, which are said."""
+"""How `ask` tracks and retries commands, and how misuse and busy loops are reported."""
 
 import time
 from typing import Generic, TypeVar
@@ -104,8 +104,8 @@ def controller(want, extra="command_done command_failed"):
     )
 
 
-def test_each_command_is_under_way_once_and_ends_by_itself():
-    """Two of a kind are told apart by what is in them."""
+def test_each_command_is_tracked_and_retried_separately():
+    """Two commands of one class are distinguished by their fields."""
     lamps = controller(both, extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     assert step.commands == (Switch(lamp=1), Switch(lamp=2))
@@ -118,7 +118,7 @@ def test_each_command_is_under_way_once_and_ends_by_itself():
     assert (step.model.phase, step.model.commands_asked) == ("bright", ())
 
 
-def test_failures_wait_longer_each_time_and_are_forgotten():
+def test_retries_back_off_and_an_unwanted_command_is_forgotten():
     lamps, model, now, pauses = controller(lambda c: c.ask(Look()), extra=""), Room(), 0.0, []
     for _ in range(6):
         step = lamps.step(model, TimerFired(), now)
@@ -133,7 +133,7 @@ def test_failures_wait_longer_each_time_and_are_forgotten():
 
 
 def test_an_observation_ends_the_command_that_it_answers():
-    """Of two of a kind the one that agrees with it."""
+    """Of two commands of one class, it ends the one whose fields match."""
     look = controller(lambda context: context.ask(Look()), extra="")
     step = look.step(Room(), TimerFired(), 0.0)
     assert look.step(step.model, TimerFired(), 1.0).commands == ()
@@ -145,8 +145,8 @@ def test_an_observation_ends_the_command_that_it_answers():
     assert lamps.step(step.model, Seen(lamp=3), 1.0).commands == ()
 
 
-def test_none_is_under_way_for_ever_because_another_was_answered():
-    """Nothing in the answer says which of the two it is for; the other one fails later."""
+def test_an_ambiguous_observation_leaves_no_command_stuck_in_progress():
+    """The observation could belong to either of two commands.  The older one fails later."""
 
     def look(context):
         return context.ask(LookAt(place="here" if context.now < 1.0 else "there"))
@@ -162,8 +162,8 @@ def test_none_is_under_way_for_ever_because_another_was_answered():
     assert step.commands == (LookAt(place="there"),)
 
 
-def test_what_is_asked_for_every_so_often():
-    """After a failure the sooner of the two pauses counts."""
+def test_a_periodic_command_repeats_after_its_interval():
+    """After a failure, the shorter of the interval and the backoff applies."""
     lamps = controller(lambda context: context.ask(Look(), every=8.0), extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     assert step.model.under_way(Switch, Look) == Look()
@@ -178,21 +178,21 @@ def test_what_is_asked_for_every_so_often():
     assert pauses == [5.0, 8.0, 8.0]
 
 
-def test_after_a_restart_it_is_asked_for_again():
+def test_an_interrupted_command_is_sent_again_after_a_restart():
     lamps = controller(both)
     model = Room(commands_asked=interrupted_requests([Switch(lamp=2)]))
     assert set(lamps.step(model, TimerFired(), -5.0).commands) == {Switch(lamp=1), Switch(lamp=2)}
 
 
-def test_an_outcome_that_nobody_waits_for_is_an_error():
-    """It was emitted and not asked for, or its adapter has told its end twice."""
+def test_the_outcome_of_a_command_that_is_not_in_progress_is_an_error():
+    """The command was sent with `emit` instead of `ask`, or its port reported two outcomes."""
     lamps = controller(lambda context: context.emit(Switch(lamp=1)), extra="")
     with pytest.raises(IllegalEvent, match=r"Switch\(lamp=1\) is not in progress: use `ask`"):
         lamps.step(Room(), CommandDone(command=Switch(lamp=1)), 0.0)
 
 
 def test_a_command_may_be_generic():
-    """`Command` looks at its subclasses, and so do other bases."""
+    """Both `Command` and `Generic` define a hook that runs for each subclass."""
 
     @frozen(kw_only=True)
     class Lend(Command, Generic[Thing]):
@@ -201,15 +201,15 @@ def test_a_command_may_be_generic():
     assert Lend[str](thing="lamp") == Lend(thing="lamp")
 
 
-def test_a_command_names_no_event_that_ends_it():
-    """Nothing would end it."""
+def test_declaring_ends_on_a_command_is_refused():
+    """`ends` belongs on the event.  Otherwise nothing would end the command."""
     with pytest.raises(TypeError, match="write `ends = Glance` in Seen, not the other way round"):
         type("Glance", (Command,), {"ends": Seen})
 
 
-def test_an_action_that_forgot_its_return_is_named():
+def test_the_error_for_a_missing_return_names_the_action():
     def forgetful(_context):
-        """It has done something, and says nothing."""
+        """Return None instead of the context."""
 
     with pytest.raises(
         TypeError, match="forgetful returned None: an action must return the context"
@@ -217,8 +217,8 @@ def test_an_action_that_forgot_its_return_is_named():
         controller(forgetful).step(Room(), TimerFired(), 0.0)
 
 
-def test_a_model_that_lacks_its_decorator_is_told_so():
-    """Its fields are there for everybody who looks, and yet are none."""
+def test_the_error_for_an_undecorated_model_suggests_frozen():
+    """Its attributes can be read like fields, but attrs does not know them."""
 
     class Hall(Room):
         guests: int = 0
@@ -232,7 +232,7 @@ def test_a_model_that_lacks_its_decorator_is_told_so():
         lamps.step(Room(), TimerFired(), 0.0)
 
 
-def test_a_class_is_no_command_and_no_event():
+def test_passing_a_command_or_event_class_instead_of_an_instance_fails():
     with pytest.raises(TypeError, match=r"write Look\(\)"):
         controller(lambda context: context.emit(Look)).step(Room(), TimerFired(), 0.0)
     with pytest.raises(TypeError, match=r"expected an event, not its class: write TimerFired\(\)"):
@@ -240,7 +240,7 @@ def test_a_class_is_no_command_and_no_event():
 
 
 class Hand:
-    """A port that ends each command at once, as it is told, and the whole run after a few."""
+    """A port that immediately responds to each command with the same outcome."""
 
     carries_out = (Look,)
 
@@ -258,8 +258,7 @@ class Hand:
 FAILED = CommandFailed(command=Look(), reason="no")
 
 
-def test_an_outcome_that_cannot_be_taken_in_is_none():
-    """The command is asked for again after a while."""
+def test_a_command_is_retried_if_handling_its_outcome_raises():
 
     def want(context):
         if isinstance(context.event, CommandDone):
@@ -282,8 +281,8 @@ def test_an_outcome_that_cannot_be_taken_in_is_none():
         (lambda c: c.emit(Switch(lamp=1)), None, "no attached port handles Switch"),
     ],
 )
-def test_what_goes_on_for_ever_is_said_once(want, outcome, said, caplog):
-    """Instead of a busy processor without a word."""
+def test_a_busy_loop_is_logged_once(want, outcome, said, caplog):
+    """Otherwise the process would use a whole CPU without any explanation."""
     core, steps = controller(want), iter(range(20))
 
     def step(model, event, now):

@@ -1,4 +1,4 @@
-"""Waits grow from the first to the most, whatever fails for however long."""
+"""Exponential backoff and jitter stay within their bounds."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ seconds = st.floats(0.001, 1e9)
 
 
 @given(seconds, seconds, st.integers(-1, 10**9))
-def test_a_wait_is_between_nothing_and_the_most(first: float, most: float, failures: int) -> None:
+def test_the_backoff_is_between_zero_and_the_maximum(
+    first: float, most: float, failures: int
+) -> None:
     wait = exponential_backoff(first, most, failures)
     assert math.isfinite(wait)
     assert 0.0 <= wait <= most
@@ -21,7 +23,7 @@ def test_a_wait_is_between_nothing_and_the_most(first: float, most: float, failu
 
 
 @given(seconds, st.integers(1, 60))
-def test_each_failure_doubles_it_until_it_is_the_most(first: float, failures: int) -> None:
+def test_each_failure_doubles_the_backoff_up_to_the_maximum(first: float, failures: int) -> None:
     assert exponential_backoff(first, math.inf, 1) == first
     assert exponential_backoff(first, math.inf, failures + 1) == 2 * exponential_backoff(
         first, math.inf, failures
@@ -30,12 +32,12 @@ def test_each_failure_doubles_it_until_it_is_the_most(first: float, failures: in
 
 
 @given(seconds, st.text(), st.integers())
-def test_a_wait_of_ones_own_is_the_same_each_time(most: float, name: str, number: int) -> None:
+def test_jitter_is_bounded_and_deterministic(most: float, name: str, number: int) -> None:
     assert 0.0 <= deterministic_jitter(most, name, number) <= most
     assert deterministic_jitter(most, name, number) == deterministic_jitter(most, name, number)
 
 
-def test_names_that_differ_a_little_wait_for_times_that_differ_a_lot() -> None:
+def test_similar_names_get_evenly_spread_jitter() -> None:
     """Frameworks of one master have ids that differ in their last digits."""
     waits = sorted(deterministic_jitter(1000.0, f"e4f5a2-{number:04}", 1) for number in range(1000))
     for part in range(10):

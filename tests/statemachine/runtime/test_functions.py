@@ -79,14 +79,14 @@ WORK = {
         ("main", CommandUnknown, "error in the program: SystemExit(1)"),
     ],
 )
-def test_each_command_has_its_outcome(name, outcome, reason, port):
+def test_a_functions_result_or_exception_becomes_the_outcome(name, outcome, reason, port):
     port.submit(Call(name=name))
     event = port.next()
     assert type(event) is outcome
     assert getattr(event, "reason", "") == reason
 
 
-def test_none_waits_for_another(port):
+def test_a_slow_command_does_not_block_another(port):
     port.submit(Call(name="slow"))
     port.submit(Call(name="nothing"))
     assert port.next() == CommandDone(command=Call(name="nothing"))
@@ -94,7 +94,7 @@ def test_none_waits_for_another(port):
     assert port.next() == CommandDone(command=Call(name="slow"))
 
 
-def test_nothing_begins_after_the_end(port):
+def test_a_closed_port_starts_no_command(port):
     port.close()
     port.submit(Call(name="nothing"))
     assert port.next().reason == "the program is closing"

@@ -165,7 +165,7 @@ def test_a_field_named_key_orders_nothing():
     assert Process().sends(Told(emit=both)) == list(both)
 
 
-def test_an_ordered_command_must_be_known_to_the_next_process():
+def test_an_ordered_command_that_cannot_be_saved_is_refused():
     @frozen
     class Upload(Command):
         order_key = "bucket"

@@ -1,4 +1,4 @@
-"""What a model has on record, and that nothing is done by a record that was not saved."""
+"""How a model's record is stored, and that no command is sent until its record is saved."""
 
 import dataclasses
 import enum
@@ -81,7 +81,7 @@ FAILED = SaveFailed(reason="the disk is full", conflict=False)
 
 
 def test_a_command_waits_for_a_record_that_could_not_be_saved():
-    """It is saved with it, though the command changes nothing."""
+    """The command's step repeats the save, although it does not change the record."""
     counted = CONTROLLER.step(Bell(), Counted(), 0.0)
     assert counted.save.fields["people"] == 1
     failed = CONTROLLER.step(counted.model, FAILED, 1.0)
@@ -91,14 +91,14 @@ def test_a_command_waits_for_a_record_that_could_not_be_saved():
     assert CONTROLLER.step(pressed.model, Pressed(), 1.6).save is None
 
 
-def test_a_record_that_could_not_be_saved_is_tried_again():
-    """Also if nothing is to be done by it."""
+def test_a_failed_save_is_retried():
+    """This happens even if no command waits for it."""
     failed = CONTROLLER.step(CONTROLLER.step(Bell(), Counted(), 0.0).model, FAILED, 1.0)
     assert CONTROLLER.step(failed.model, TimerFired(), 2.0).save.fields["people"] == 1
 
 
-def test_a_process_ends_though_nothing_can_be_saved():
-    """As it would in a crash."""
+def test_a_process_exits_even_if_its_record_cannot_be_saved():
+    """That is no worse than a crash."""
     left = CONTROLLER.step(Bell(), Broken(), 0.0)
     assert (left.save is None, left.commands) == (False, (Exit(status=3),))
     model = CONTROLLER.step(left.model, FAILED, 0.0).model
@@ -111,8 +111,7 @@ def store(path):
     return RecordFile(path, Bell, CONTROLLER.commands)
 
 
-def test_a_file_has_what_was_saved(tmp_path):
-    """With the commands that were under way."""
+def test_a_reopened_file_returns_the_saved_record(tmp_path):
     first = store(tmp_path / "bell")
     assert first.load() is None
     model = Bell(people=2, names=("Ann", "Zoë"), seen=1)
@@ -125,7 +124,7 @@ def test_a_file_has_what_was_saved(tmp_path):
     again.close()
 
 
-def test_one_process_has_the_file(tmp_path):
+def test_a_record_file_is_locked_until_it_is_closed(tmp_path):
     mine = store(tmp_path / "bell")
     with pytest.raises(BadUsage, match=r"bell is in use: another process holds .*bell.lock"):
         store(tmp_path / "bell")
@@ -137,7 +136,7 @@ def test_one_process_has_the_file(tmp_path):
     "text",
     ["", "[]", "{}", '{"state": 1}', '{"state": "a", "fields": {"people": "x"}, "under_way": []}'],
 )
-def test_a_damaged_file_is_not_taken_for_none(text, tmp_path):
+def test_a_damaged_file_is_an_error_instead_of_an_empty_record(text, tmp_path):
     (tmp_path / "bell").write_text(text)
     opened = store(tmp_path / "bell")
     with pytest.raises(RecordUnreadable, match="bell is not a valid record for this program"):
@@ -145,8 +144,7 @@ def test_a_damaged_file_is_not_taken_for_none(text, tmp_path):
     opened.close()
 
 
-def test_a_file_that_cannot_be_written(tmp_path):
-    """What was there before stays."""
+def test_a_failed_write_raises_and_stores_nothing(tmp_path):
     opened = store(tmp_path / "bell")
     (tmp_path / "bell.new").mkdir()
     with pytest.raises(StoreUnavailable, match="bell cannot be written: Is a directory"):
@@ -155,7 +153,7 @@ def test_a_file_that_cannot_be_written(tmp_path):
     opened.close()
 
 
-def test_a_field_that_went_with_an_earlier_version_is_left_out(tmp_path):
+def test_a_stored_field_that_the_model_no_longer_has_is_ignored(tmp_path):
     (tmp_path / "bell").write_text('{"state": "quiet", "fields": {"x": 1}, "under_way": []}')
     opened = store(tmp_path / "bell")
     assert Bell().resumed(opened.load()) == Bell()
@@ -175,7 +173,7 @@ class Greet(Command):
 
 
 def model_with(kind):
-    """A model class that saves a value of this type."""
+    """Return a model class that saves one value of type `kind`."""
 
     @frozen(kw_only=True, slots=False)
     class Book(Durable):
@@ -290,7 +288,7 @@ def test_a_model_with_slots_is_updated_and_resumed():
     assert Slotted().resumed(step.save) == Slotted(people=1)
 
 
-def test_pairs_and_moments_that_never_come_are_read_again(tmp_path):
+def test_nested_tuples_and_infinity_are_loaded_unchanged(tmp_path):
     opened = book_of(tuple[Guest, ...], tmp_path / "book")
     saved = Saved(state="quiet", fields={"value": (Guest("Ann"), Guest("Zoë", 1.0))})
     opened.save(saved)
@@ -298,8 +296,8 @@ def test_pairs_and_moments_that_never_come_are_read_again(tmp_path):
     opened.close()
 
 
-def test_what_another_version_wrote_can_be_read(tmp_path):
-    """A program that is upgraded or set back while commands are under way has to start."""
+def test_unknown_fields_and_commands_of_another_version_are_skipped(tmp_path):
+    """A program must start after an upgrade or downgrade with commands in progress."""
     guest = {"name": "Ann", "hat": "red"}
     under_way = [["Knock", {}], ["Ring", {"loud": True}], ["Ring", {"times": 2}]]
     data = {"state": "quiet", "fields": {"value": guest}, "under_way": under_way}
@@ -310,8 +308,8 @@ def test_what_another_version_wrote_can_be_read(tmp_path):
     opened.close()
 
 
-def test_a_command_that_no_file_can_hold_is_carried_out_all_the_same(tmp_path):
-    """It is asked for again after a crash, on record or not."""
+def test_a_command_that_cannot_be_serialized_is_omitted_from_the_record(tmp_path):
+    """It is requested again after a crash, whether or not it was stored."""
     opened = book_of(str, tmp_path / "book", [Greet])
     greet = Greet(guests=frozenset({"Ann"}))
     opened.save(Saved(state="quiet", fields={"value": "x"}, under_way=(greet,)))
@@ -332,8 +330,8 @@ def test_a_command_that_no_file_can_hold_is_carried_out_all_the_same(tmp_path):
         Greet,
     ],
 )
-def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
-    """Not when the first value comes, after which nothing could be saved any more."""
+def test_an_unsupported_field_type_is_refused_at_startup(kind, tmp_path):
+    """Otherwise every save would fail once the field has such a value."""
     with pytest.raises(
         TypeError, match=r"Book.value cannot be saved: unsupported type .*; use strings"
     ):
@@ -353,8 +351,8 @@ def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
         (1, "names"),
     ],
 )
-def test_what_the_next_process_could_not_read_is_not_saved(names, said, tmp_path):
-    """It would not start again."""
+def test_a_value_that_would_not_load_correctly_is_not_saved(names, said, tmp_path):
+    """The next process could not start."""
     opened = store(tmp_path / "bell")
     with pytest.raises(StoreUnavailable, match=said):
         opened.save(Bell(names=names).record)
@@ -362,8 +360,8 @@ def test_what_the_next_process_could_not_read_is_not_saved(names, said, tmp_path
     opened.close()
 
 
-def test_a_slip_in_on_record_is_told():
-    """A string has letters, and none of them is a field."""
+def test_on_record_as_a_string_instead_of_a_tuple_is_refused():
+    """Each letter is then read as a field name."""
 
     @frozen(kw_only=True, slots=False)
     class Slip(Durable):

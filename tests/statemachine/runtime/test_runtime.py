@@ -1,6 +1,6 @@
-"""The loop: save before commands, failures told first, timers, and a clean end.
+"""The runtime's loop: saves before commands, failed saves, timers, and shutdown.
 
-The cores here are a few lines each and the stores are in memory; the loop is the real one.
+The loop is the real one.  The cores are a few lines each, and the stores are in memory.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ Core = Callable[[Model, Event, float], Step[Model, str]]
 
 @define
 class Shelf:
-    """A store that keeps text, and fails as it is told; writes down what happened to it."""
+    """An in-memory store that logs its calls, and raises each of `failures` in turn."""
 
     log: list[str]
     text: str | None = None
@@ -93,7 +93,7 @@ class Shelf:
 
 @define
 class Ear:
-    """A port that writes down what it is asked for."""
+    """A port that logs the commands that it receives."""
 
     log: list[str]
     kinds: tuple[type, ...] = (Shout,)
@@ -111,7 +111,7 @@ class Ear:
 
 
 def name_of(event: Event) -> str:
-    """A short name for an event of these tests."""
+    """Return a short description of an event."""
     detail = getattr(event, "word", getattr(event, "reason", ""))
     command = getattr(event, "command", None)
     return " ".join(
@@ -120,7 +120,7 @@ def name_of(event: Event) -> str:
 
 
 def following(script: dict[str, Step[Model, str]], end_on: str) -> Core:
-    """A core that answers events by `script` (model: the events seen), and exits on `end_on`."""
+    """Return a core that follows `script` and exits on `end_on`.  Its model lists the events."""
 
     def step(model: Model, event: Event, now: float) -> Step[Model, str]:
         seen = (*model, name_of(event))
@@ -167,8 +167,8 @@ def test_the_save_is_confirmed_before_any_command_goes_out() -> None:
         (StoreUnavailable("away"), False),
     ],
 )
-def test_a_save_that_fails_lets_nothing_out(error: StoreError, conflict: bool) -> None:
-    """The core hears SaveFailed, then CommandFailed for each command, before anything queued."""
+def test_a_failed_save_sends_no_command(error: StoreError, conflict: bool) -> None:
+    """The core gets SaveFailed, then CommandFailed for each command, before any queued event."""
     log: list[str] = []
     heard: list[Event] = []
     queued = Said(word="queued before")
@@ -193,10 +193,10 @@ def test_a_save_that_fails_lets_nothing_out(error: StoreError, conflict: bool) -
     assert log == ["save one", "ear closed", "store closed"]
 
 
-def test_a_record_that_cannot_be_saved_for_long_is_told_once(
+def test_repeated_save_failures_are_logged_once_per_reason(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """The log may be on the same full disk; each other reason is told, and the end."""
+    """The log may be on the same full disk.  The recovery is logged too."""
     caplog.set_level(logging.INFO)
     shelf = Shelf([], failures=[StoreUnavailable(why) for why in ("full", "full", "full", "away")])
 
@@ -212,8 +212,8 @@ def test_a_record_that_cannot_be_saved_for_long_is_told_once(
     ]
 
 
-def test_it_is_known_how_long_an_event_takes() -> None:
-    """A disk may stand still while it is written to, and the whole loop with it."""
+def test_busy_seconds_shows_how_long_the_current_event_has_taken() -> None:
+    """A stalled disk write blocks the whole loop."""
     now, seen = [100.0], []
 
     class Slow(Shelf):
@@ -227,9 +227,8 @@ def test_it_is_known_how_long_an_event_takes() -> None:
     assert (seen, made.busy_seconds) == ([90.0], 0.0)
 
 
-def test_nobody_is_shown_what_is_not_saved() -> None:
-    """Not while the store is at it, and not if it fails: who acts on what is shown could find it
-    undone by the next process."""
+def test_a_model_is_published_only_after_its_record_is_saved() -> None:
+    """Otherwise a reader could act on a state that the next process does not have."""
     shown: list[Model] = []
 
     class Watched(Shelf):
@@ -291,9 +290,9 @@ def test_without_a_save_the_store_is_not_written() -> None:
         (RecordTooNew("new"), RecordUnavailable(reason="new", unreadable=True, too_new=True)),
     ],
 )
-def test_what_a_load_ends_in(failure: StoreError | None, expected: Event) -> None:
-    """A record, an unavailable store, a damaged record and one of a newer version are different
-    events."""
+def test_each_result_of_a_load_becomes_a_distinct_event(
+    failure: StoreError | None, expected: Event
+) -> None:
     heard: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -306,7 +305,7 @@ def test_what_a_load_ends_in(failure: StoreError | None, expected: Event) -> Non
 
 
 class ErasableShelf(Shelf):
-    """A shelf from which the text can be taken away, or not, as its failures say."""
+    """A Shelf that also supports deleting the record and putting it aside."""
 
     def delete(self) -> None:
         self.log.append("delete")
@@ -331,10 +330,10 @@ DELETE, ASIDE = DeleteRecord(), PutRecordAside()
         (ASIDE, StoreUnavailable("x"), CommandFailed(command=ASIDE, reason="x")),
     ],
 )
-def test_what_taking_the_record_away_ends_in(
+def test_deleting_or_putting_aside_the_record_gives_one_outcome(
     command: Command, failure: StoreError | None, expected: Event
 ) -> None:
-    """One event, as for every command; an answer that was lost is unknown."""
+    """If the store's response is lost, the outcome is unknown."""
     heard: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -345,8 +344,8 @@ def test_what_taking_the_record_away_ends_in(
     assert heard == [START, expected]
 
 
-def test_a_record_that_was_taken_away_is_not_saved_again() -> None:
-    """What happened meanwhile is heard after that: the core would save it."""
+def test_a_deleted_record_is_not_saved_again() -> None:
+    """The deletion's outcome precedes queued events, which would make the core save."""
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         if event == START:
@@ -362,8 +361,8 @@ def test_a_record_that_was_taken_away_is_not_saved_again() -> None:
     assert log == ["delete", "store closed"]
 
 
-def test_a_store_that_keeps_what_it_has() -> None:
-    """The executor's record is never taken away: the command fails, and nothing happens."""
+def test_deleting_fails_if_the_store_does_not_support_it() -> None:
+    """The executor has such a store."""
     heard: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -396,7 +395,7 @@ def test_a_core_that_raises_does_not_end_the_loop(caplog: pytest.LogCaptureFixtu
     assert all(record.exc_info for record in caplog.records)
 
 
-def test_after_an_error_the_timer_still_comes() -> None:
+def test_the_timer_still_fires_after_the_core_raises() -> None:
     """A core that raised is asked again after a pause, even if nothing else happens."""
     times: list[float] = []
 
@@ -428,13 +427,11 @@ def test_the_timer_fires_when_it_is_due() -> None:
 
 
 def test_a_timer_in_the_past_fires_at_once() -> None:
-    """A moment that has passed is due."""
     core = following({"Said start": Step(model=(), wake_at=-5.0)}, end_on="TimerFired")
     assert runtime(core, Shelf([])).run(START) == 0
 
 
-def test_only_the_last_wish_for_a_timer_counts() -> None:
-    """Each step says anew when it wants to be woken; None takes the last wish back."""
+def test_a_step_without_a_wake_time_cancels_the_timer() -> None:
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         assert not isinstance(event, TimerFired)
@@ -467,8 +464,7 @@ def test_events_from_other_threads_wake_the_loop() -> None:
     assert heard == [*(f"Said {word}" for word in words), "Said last"]
 
 
-def test_the_exit_says_status_and_reason() -> None:
-    """The status is what `run` returns; the reason is kept for whoever started it."""
+def test_run_returns_the_exit_status_and_keeps_the_reason() -> None:
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         return Step(model=model, commands=(Exit(status=7, reason="enough"),))
@@ -479,8 +475,7 @@ def test_the_exit_says_status_and_reason() -> None:
 
 
 def test_every_port_is_closed_once() -> None:
-    """On the way out each port is closed once, however many kinds it carries out, then the
-    store."""
+    """This holds for a port with several kinds of commands too.  The store is closed last."""
     log: list[str] = []
     core = following({}, end_on="Said start")
     made = runtime(core, Shelf(log), Ear(log, (Shout, Whisper)))
@@ -510,8 +505,8 @@ def test_two_ports_for_one_command_are_refused() -> None:
         runtime(following({}, ""), Shelf([]), Ear([]), Ear([], (Whisper, Shout)))
 
 
-def test_a_command_nobody_carries_out_fails() -> None:
-    """It ends in CommandFailed like any other, instead of never."""
+def test_a_command_without_a_port_fails() -> None:
+    """Otherwise it would stay in progress forever."""
     heard: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -526,7 +521,7 @@ def test_a_command_nobody_carries_out_fails() -> None:
     )
 
 
-def test_who_watches_sees_every_step() -> None:
+def test_on_step_is_called_for_every_step() -> None:
     """`on_step` gets the event, the model before it and the step, after the commands went out."""
     log: list[str] = []
 
@@ -547,8 +542,7 @@ def test_who_watches_sees_every_step() -> None:
     ]
 
 
-def test_a_conflict_with_a_real_store() -> None:
-    """Two runtimes on one place: the second to save hears of the conflict and wrote nothing."""
+def test_the_second_writer_to_a_store_gets_a_conflict_and_writes_nothing() -> None:
     place = MemoryBackend()
     other = MemoryStore(place)
     heard: list[Event] = []

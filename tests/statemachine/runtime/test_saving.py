@@ -1,4 +1,4 @@
-"""The runtime sends no command that the store does not back, and survives an uncertain save."""
+"""The runtime sends no command before its record is stored, and survives an uncertain save."""
 
 import asyncio
 import math
@@ -37,7 +37,7 @@ FATES = ("confirmed", "rejected", "lost", "written", "late", "unreadable")
 
 
 class Store:
-    """Compare-and-set, with one fate for each save."""
+    """A compare-and-set store.  `fates` scripts the result of each save."""
 
     def __init__(self, record, fates):
         self.record, self.fates = record, list(fates)
@@ -78,7 +78,7 @@ class Store:
 
 
 def ring_once(store, kind=Runtime):
-    """Returns the stored state at each ring, and the conflicts that the controller saw."""
+    """Press the bell, and return the stored state at each ring and the reported conflicts."""
     rings, conflicts, steps = [], [], count()
 
     class Door:

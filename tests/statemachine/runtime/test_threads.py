@@ -1,4 +1,4 @@
-"""Every command ends in one event, which says no more than is certain."""
+"""A threaded port ends every command with one event, which claims only what is certain."""
 
 import logging
 import queue
@@ -79,8 +79,8 @@ def raising(error):
         (KeyError("planted"), CommandFailed, CommandUnknown),
     ],
 )
-def test_what_may_have_been_carried_out_is_not_called_a_failure(port, error, read, change):
-    """Neither when an answer is lost, nor after a bug of our own."""
+def test_a_change_that_may_have_taken_effect_has_an_unknown_outcome(port, error, read, change):
+    """This applies after a lost response, and after a bug in the port."""
     for kind, ended in ((Read, read), (Change, change)):
         port.submit(kind(do=raising(error)))
         said = port.next()
@@ -88,8 +88,8 @@ def test_what_may_have_been_carried_out_is_not_called_a_failure(port, error, rea
         assert "\n" not in said.reason
 
 
-def test_a_bug_tells_no_secret(port, caplog):
-    """Its text may hold one where the port knows some."""
+def test_a_port_with_secrets_hides_the_message_of_an_unexpected_error(port, caplog):
+    """The message may contain a secret."""
     with caplog.at_level(logging.ERROR):
         port.submit(Change(do=raising(KeyError("planted"))))
         reason = port.next().reason
@@ -98,8 +98,7 @@ def test_a_bug_tells_no_secret(port, caplog):
     assert ("planted" in told) is not port.knows_secrets
 
 
-def test_closing_ends_what_waits_and_what_comes(port):
-    """Nothing of that was begun."""
+def test_closing_fails_queued_and_new_commands_without_running_them(port):
     begun, go_on = threading.Event(), threading.Event()
     port.close_seconds = 0.0
     port.submit(Change(do=lambda: (begun.set(), go_on.wait(WITHIN))))
@@ -113,7 +112,7 @@ def test_closing_ends_what_waits_and_what_comes(port):
     assert port.next().reason == "the scheduler is closing"
 
 
-def test_what_waits_too_long_is_not_begun(port):
+def test_a_command_that_is_queued_for_too_long_is_not_started(port):
     port.patience = -1.0
     port.submit(Change(do=raising(AssertionError)))
     assert "in the queue" in port.next().reason

@@ -11,7 +11,7 @@ from tests.support import pages
 
 @pytest.fixture
 def defaults():
-    """hypothesis' default search, but repeatable and without shrinking."""
+    """Return hypothesis' default settings, but repeatable and without shrinking."""
     return settings(
         settings.get_profile("default"),
         derandomize=True,
@@ -25,7 +25,7 @@ def defaults():
 
 @pytest.fixture
 def canary(tmp_path, monkeypatch):
-    """Returns test_canary.py of examples/canary, after replacing text in the example."""
+    """Return a function that replaces text in examples/canary and imports its test_canary.py."""
 
     def load(*replaced):
         pages.write_canary(tmp_path, *replaced)
@@ -37,7 +37,7 @@ def canary(tmp_path, monkeypatch):
 
 @pytest.fixture(params=["explore", "faulty_world", "simulate"])
 def finding(request, defaults):
-    """Runs one tester, and returns the error that it reports, or ""."""
+    """Return a function that runs one tester and returns its error, or "" if it finds none."""
 
     def run(controller, start, environment, runs=None, **bounds):
         if request.param == "explore":

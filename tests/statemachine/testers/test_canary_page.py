@@ -15,7 +15,7 @@ from tests.support.waiting import until
 UNORDERED = ("def order_key", "def unused")
 
 
-# A slow machine is no finding.  The search itself keeps hypothesis' defaults.
+# A slow machine must not fail the test.  The search itself keeps hypothesis' defaults.
 CONFTEST = """
 from hypothesis import HealthCheck, settings
 
@@ -25,7 +25,7 @@ settings.load_profile("slow")
 
 
 def run(folder, name, *replaced):
-    """In a new process, because the examples of a seed also depend on the imported modules."""
+    """Run a test in a new process, because a seed's examples depend on the imported modules."""
     folder.mkdir()
     pages.write_canary(folder, *replaced)
     (folder / "conftest.py").write_text(CONFTEST)
@@ -35,7 +35,7 @@ def run(folder, name, *replaced):
 
 
 @pytest.mark.parametrize("name", ["test_every_order", "TestRandomOrders", "test_simulation"])
-def test_it_passes_only_with_the_key(name, tmp_path):
+def test_the_examples_tests_pass_only_with_the_order_key(name, tmp_path):
     ordered = run(tmp_path / "ordered", name)
     assert ordered.returncode == 0, ordered.stdout
     unordered = run(tmp_path / "unordered", name, UNORDERED)
@@ -60,7 +60,7 @@ echo "$2" >> "$1"
 
 @pytest.fixture
 def deploy(tmp_path):
-    """Starts deploy.py.  Each host is a file that lists the weights that it has applied."""
+    """Yield a function that starts deploy.py.  Each host is a file of its applied weights."""
     pages.write_canary(tmp_path, ("WATCH_SECONDS = 60.0", "WATCH_SECONDS = 0.1"))
     for name, text in (("set-weight", SET_WEIGHT), ("error-rate", "#!/bin/sh\necho 0\n")):
         (tmp_path / name).write_text(text)

@@ -46,7 +46,7 @@ IN_THE_CANARY = {
 
 
 @pytest.mark.parametrize(("planted", "said"), IN_THE_CANARY.values(), ids=IN_THE_CANARY)
-def test_a_mistake_is_found(planted, said, canary, finding):
+def test_every_tester_finds_each_mistake_planted_in_the_canary(planted, said, canary, finding):
     tests = canary(*planted)
     assert said in finding(tests.controller, tests.start, tests.Balancers)
 
@@ -60,7 +60,7 @@ FENCE_IGNORED = [
 
 @pytest.fixture
 def failover(tmp_path, monkeypatch):
-    """The example of docs/library/statemachine.md, with one more transition for Check."""
+    """Return a loader for the docs' failover example with one more transition for Check."""
     monkeypatch.chdir(tmp_path)
 
     def load(trigger, entry):
@@ -96,7 +96,7 @@ def failover(tmp_path, monkeypatch):
     "trigger",
     ["check_done", "check_failed", "check_unknown", "command_failed", "command_unknown", "seen"],
 )
-def test_the_outcome_of_a_check_is_not_taken_for_that_of_the_fence(trigger, failover, finding):
+def test_a_late_check_outcome_that_ends_fencing_is_reported(trigger, failover, finding):
     found = finding(*failover(trigger, "source: fencing, dest: promoting"), seconds=0)
     assert "requested while serving, ends fencing" in found
     assert f"({trigger}, failover.yaml:1" in found

@@ -111,7 +111,7 @@ def start_once(record, now):
     ("accidents", "missing"),
     [((), ["ring_failed", "ring_unknown"]), ((DiskFull,), ["ring_unknown"]), ((MessagesLost,), [])],
 )
-def test_a_trial_gets_only_the_faults_of_its_accidents(accidents, missing):
+def test_a_trial_injects_only_the_faults_that_it_lists(accidents, missing):
     class Sheltered(House):
         faults, start = accidents, staticmethod(start_once)
 

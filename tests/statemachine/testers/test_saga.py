@@ -34,7 +34,7 @@ BUGS = {
 
 @pytest.fixture(params=BUGS)
 def planted(request, tmp_path, monkeypatch):
-    """The saga with one bug, and the error that reveals it."""
+    """Return the saga with one bug, and the pattern of the error that reveals it."""
     old, new, error = BUGS[request.param]
     (path := tmp_path / "saga.py").write_text(Path(saga.__file__).read_text().replace(old, new))
     return pages.load(path, monkeypatch), error

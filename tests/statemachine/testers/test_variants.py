@@ -84,7 +84,7 @@ def test_a_run_without_go_stops_at_the_invariant():
     assert violation(world.run, 10).oracle == "it_raises"
 
 
-def test_a_controller_that_is_no_variant_stops_at_the_invariant():
+def test_an_original_controller_stops_at_the_broken_invariant():
     class Original(Careless):
         controller = checked(count=bell.rest)
 
