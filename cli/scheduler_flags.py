@@ -131,7 +131,7 @@ FLAGS = (
               "cluster from the best surviving member; if false, run etcd-mesos-ctl reseed "
               "yourself"),
         _flag("reseed-timeout", f.duration, "how long a majority must be lost before an automatic "
-              "reseed; there is no wait if the lost members cannot form a second cluster"),
+              "reseed; there is no wait if too many members are known to be dead"),
         _flag("reseed-policy", f.OneOf(tuple(policy.value for policy in ReseedPolicy)),
               "what to do if members that Mesos has declared lost may still be serving: reseed "
               "anyway (timeout), or wait for etcd-mesos-ctl reseed (proven)"),

@@ -86,7 +86,7 @@ def about_retention(values: FlagValues) -> Iterator[str]:
     elif int(text) < _DAY / interval:
         yield (
             f"{setting.origin()}={text} means {text} backups, which cover only "
-            f"{units.duration(int(text) * interval)}: for days, write {text}d"
+            f"{units.duration(max(int(text) - 1, 0) * interval)}: for days, write {text}d"
         )
 
 

@@ -778,11 +778,23 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     "etcdmesos.executor.observe": {"BACKOFF_FIRST": "etcdmesos.executor.settings:BACKOFF_FIRST"},
     "etcdmesos.protocol.orders": {"WayIn": "UploadTarget", "Standing": "ExecutorState"},
     "etcdmesos.proxy.model": {"Kind": "FrontKind"},
+    "etcdmesos.simulation.facts": {
+        "BackupCounts": "BackupCompleted",
+        "MomentBuilt": "SnapshotBuilt",
+        "Obeyed": "MasterCallExecuted",
+        "OrderHeard": "ExecutorCommandReceived",
+        "Released": "CommandSent",
+    },
     "etcdmesos.simulation.invariants": {
         "Promise": "Invariant",
         "PromiseBroken": "etcdmesos.simulation.judging:Violation",
     },
-    "etcdmesos.simulation.oracles.books": {"Judge": "etcdmesos.simulation.judging:Judge"},
+    "etcdmesos.simulation.oracles.books": {
+        "Books": "Ledger",
+        "Judge": "etcdmesos.simulation.judging:Judge",
+    },
+    "etcdmesos.simulation.oracles.restore_ledger": {"RestoreBooks": "RestoreLedger"},
+    "etcdmesos.simulation.swarm": {"UNHURRIED": "MIN_INTERVAL_FACTOR"},
     "etcdmesos.statemachine.context": {
         "REVIEWED": "etcdmesos.statemachine.definition:AUTOMATIC",
         "PLANNED": "etcdmesos.statemachine.definition:RECONCILE",
@@ -845,6 +857,9 @@ NAMES: Mapping[str, Mapping[str, str]] = {
 """By current module: its old names, each with its replacement as `name` or `module:name`."""
 
 MEMBERS: Mapping[str, Mapping[str, str]] = {
+    "etcdmesos.simulation.facts:HeadlineRead": {"said": "headline"},
+    "etcdmesos.simulation.facts:Uninstalled": {"on_record": "record_exists"},
+    "etcdmesos.simulation.world:World": {"books": "ledger"},
     "etcdmesos.cluster.placement.selection:Candidate": {"shunned": "backed_off"},
     "etcdmesos.cluster.state.model:Context": {
         "recording": "update_record",

@@ -54,7 +54,7 @@ def test_usual_values_work_without_a_warning(flag, text, value):
         ("CERTIFICATE_LIFETIME", "90", "means 90 seconds"),
         ("CERTIFICATE_LIFETIME", "1798453470", "not a Unix time"),
         ("BACKUP_DRILL_INTERVAL", "24", "as in 24h"),
-        ("BACKUP_KEEP", "7", "7 backups, which cover only 3h30m"),
+        ("BACKUP_KEEP", "7", "7 backups, which cover only 3h:"),
         ("BACKUP_KEEP", "6m", "means 6 minutes: write 6mo"),
     ],
 )

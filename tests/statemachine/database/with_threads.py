@@ -78,7 +78,7 @@ class Failover:
             self.retry(self.servers[primary].fence, term)
             with self.lock:
                 if not self.closed.is_set():
-                    self.peer_is_master()
+                    self.fenced()
 
         self.start(work, self.primary, self.term)
 
