@@ -31,7 +31,7 @@ TEST_JOBS ?= auto
 QUICK := tests/statemachine/charts tests/statemachine/runtime tests/protocol \
 	tests/cluster/test_scripts.py tests/executor/test_stories.py \
 	tests/simulation/test_schedules.py \
-	tests/end_to_end/test_healing.py::test_an_executor_killed
+	tests/end_to_end/test_healing.py::test_a_killed_member_restarts_in_place_unless_its_data_is_gone
 
 # Always write byte code.  Without byte code on disk, each of the thousand processes that
 # tests start would compile all that it imports.

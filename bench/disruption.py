@@ -95,7 +95,7 @@ def main() -> None:
         name, folder = options.inside
         apart.run(partial(_measure, EVENTS[name], etcd, Path(folder), options.timeout))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the clusters, too
-    if blocker := apart.why_not() or slow_disk_blocker():
+    if blocker := apart.namespaces_blocker() or slow_disk_blocker():
         sys.exit(f"bench: {blocker}; run `make disruption` as root")
     print(f"{stand.version(etcd)}, writes time out after {options.timeout:g} s\n")
     _print_row(*COLUMNS)

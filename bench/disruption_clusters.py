@@ -279,7 +279,7 @@ def both_clusters(etcd: Path, folder: Path) -> Iterator[tuple[Cluster, Cluster]]
     """Start plain etcd and etcd-mesos, and enter the block once both serve."""
     with (
         machines(folder, HOSTS, apart=True, small_disks=False) as hosts,
-        schedulers.on(folder, hosts.master) as mesos,
+        schedulers.stand_on_master(folder, hosts.master) as mesos,
     ):
         plain = PlainCluster(etcd, folder, [network.add_host(HOSTS + n) for n in range(HOSTS)])
         proxy_port = free_port()

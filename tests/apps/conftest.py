@@ -18,7 +18,7 @@ from tests.apps.users import kubernetes_flags, patroni_login
 from tests.chaos.hosts import machines
 from tests.end_to_end.credentials import Certificates, user_flag
 from tests.end_to_end.proxies import proxy
-from tests.end_to_end.schedulers import on
+from tests.end_to_end.schedulers import stand_on_master
 from tests.support import real_mesos
 
 HOSTS = 7
@@ -36,7 +36,7 @@ def own_network():
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory):
-    if not real_mesos.here():
+    if not real_mesos.is_installed():
         pytest.fail("these tests need Apache Mesos: run `make mesos`", pytrace=False)
     folder = tmp_path_factory.mktemp("apps")
     print(f"\nauthentication is {AUTH}; after a failure, the logs are in {folder}")
@@ -49,7 +49,10 @@ def etcd(tmp_path_factory):
     )
     if AUTH == "on":
         flags += (user_flag(folder), "-certificate-domain=localhost")
-    with machines(folder, HOSTS, apart=True) as hosts, on(folder, hosts.master) as stand:
+    with (
+        machines(folder, HOSTS, apart=True) as hosts,
+        stand_on_master(folder, hosts.master) as stand,
+    ):
         cluster = Etcd(stand, hosts, *flags, tls=Certificates.create(folder / "tls")).start()
         if AUTH == "on":
             cluster.add_history()

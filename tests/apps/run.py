@@ -33,9 +33,9 @@ def main():
         # The tests share a cluster, so the results after a failure would mean nothing.
         flags = ["--exitfirst", "--no-retry", "--verbose", "--capture=no", *sys.argv[2:]]
         apart.run(lambda: sys.exit(pytest.main([str(Path(__file__).parent), *flags])))
-    if reason := apart.why_not():
+    if reason := apart.namespaces_blocker():
         sys.exit(f"test-apps: cannot create network namespaces: {reason}")
-    apart.become(sys.executable, *COMMAND, *sys.argv[1:])
+    apart.exec_in_namespaces(sys.executable, *COMMAND, *sys.argv[1:])
 
 
 if __name__ == "__main__":

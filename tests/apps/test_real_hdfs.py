@@ -11,7 +11,7 @@ from etcdmesos.contracts.backup_target import BackupTargetContract
 from tests.adapters.backups.places import CLUSTER, access, target_of
 from tests.apps.hdfs import DATANODES, NAMENODE, ask_namenode, live_datanodes, running_hdfs
 from tests.end_to_end.clusters import cluster
-from tests.end_to_end.restores import logged
+from tests.end_to_end.restores import last_logged_revision
 from tests.support.waiting import until
 
 STOPPED = DATANODES[0]
@@ -91,7 +91,7 @@ def test_a_lost_cluster_is_restored_from_its_backup_and_log(path, tmp_path):
         here.etcdctl("put", "in-snapshot", "1")
         here.back_up()
         revision = json.loads(here.etcdctl("put", "in-log", "2", "-w=json"))["header"]["revision"]
-        until(lambda: logged(here) >= revision, "the change is in HDFS", 0.5)
+        until(lambda: last_logged_revision(here) >= revision, "the change is in HDFS", 0.5)
         assert here.backups()["failed"] == 0
         here.lose()
         here.ctl("restore", "-wait")

@@ -24,7 +24,7 @@ def unshare() -> tuple[str, ...]:
     return _UNSHARE if os.geteuid() == 0 else (*_UNSHARE, "--map-root-user")
 
 
-def why_not() -> str:
+def namespaces_blocker() -> str:
     """Return why this machine cannot provide the namespaces, or "" if it can."""
     for program in ("unshare", "ip", "nft"):
         if shutil.which(program) is None:
@@ -35,7 +35,7 @@ def why_not() -> str:
     return (probe.stderr.strip().splitlines() or ["no namespaces"])[-1] if probe.returncode else ""
 
 
-def become(*command: str) -> None:
+def exec_in_namespaces(*command: str) -> None:
     """Replace this process with `command`, which runs in new namespaces."""
     sys.stdout.flush()
     os.execvp("unshare", [*unshare(), *command])  # noqa: S606 - a trusted command

@@ -18,9 +18,9 @@ from math import inf
 
 from attrs import frozen
 
-from tests.chaos.losses import Succession, Truth
+from tests.chaos.losses import FaultLog, Succession
 
-LEASED = "leased-"
+LEASED_PREFIX = "leased-"
 """The prefix of the keys that are attached to a lease."""
 
 
@@ -94,7 +94,7 @@ def violations(
     histories: Sequence[History],
     answers: Sequence[Answer],
     watches: Sequence[tuple[int, Sequence[Change]]],
-    truth: Truth,
+    truth: FaultLog,
 ) -> Iterator[str]:
     """Yield one line for each violated guarantee.
 
@@ -140,9 +140,11 @@ def successions(histories: Sequence[History], answers: Sequence[Answer]) -> Iter
         traceable = [
             answer
             for answer in kept
-            if answer.revision > new.compacted or not answer.key.startswith(LEASED)
+            if answer.revision > new.compacted or not answer.key.startswith(LEASED_PREFIX)
         ]
-        old_since, new_since = (first_answer(history.cluster, answers) for history in (old, new))
+        old_since, new_since = (
+            first_answer_time(history.cluster, answers) for history in (old, new)
+        )
         yield Succession(
             cluster=new.cluster,
             old_since=old_since,
@@ -155,12 +157,12 @@ def successions(histories: Sequence[History], answers: Sequence[Answer]) -> Iter
         kept = [answer for answer in kept if answer.revision <= fork]
 
 
-def first_answer(cluster: int, answers: Iterable[Answer]) -> float:
+def first_answer_time(cluster: int, answers: Iterable[Answer]) -> float:
     """Return when a client first got a response from this cluster, or infinity."""
     return min((answer.ended for answer in answers if answer.cluster == cluster), default=inf)
 
 
-def early_ends(
+def early_lease_expiries(
     histories: Sequence[History], answers: Sequence[Answer], leases: Sequence[Lease]
 ) -> Iterator[str]:
     """Yield a violation for each lease whose expiry a client saw before its TTL had passed."""
@@ -222,7 +224,7 @@ def _check_excerpts(history: History) -> Iterator[str]:
             yield f"{excerpt.member} had other changes: {_difference(excerpt.changes, expected)}"
 
 
-def joined(excerpts: Iterable[Excerpt]) -> list[Change]:
+def join_excerpts(excerpts: Iterable[Excerpt]) -> list[Change]:
     """Combine consecutive, possibly overlapping excerpts into one log."""
     log: list[Change] = []
     last = 0
@@ -279,7 +281,7 @@ def _check_watch(log: Sequence[Change], watch: Sequence[Change]) -> Iterator[str
 def _check_leases_expired(log: Sequence[Change]) -> Iterator[str]:
     """Yield a violation for each leased key that still exists at the end of the log."""
     for key, change in _state_at(log, log[-1].revision if log else 0).items():
-        if key.startswith(LEASED) and change.value:
+        if key.startswith(LEASED_PREFIX) and change.value:
             yield f"a lease never ended: {change}"
 
 
@@ -300,7 +302,7 @@ def _check_prefix_kept(
     end = watched[-1].revision if watched else 0
     for key, change in old_state.items():
         kept = new_state.get(key)
-        gone = kept is None and (not change.value or key.startswith(LEASED))
+        gone = kept is None and (not change.value or key.startswith(LEASED_PREFIX))
         # An unacknowledged write may have changed the key after the watch ended.
         newer = kept is not None and kept.revision > max(end, change.revision)
         if kept != change and not gone and not newer:

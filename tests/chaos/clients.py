@@ -16,7 +16,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import NoAddress, _replace_channel, cluster_client, etcd3, grpc
 from etcdmesos.adapters.etcd.interceptors import LoginInterceptor
 from tests.chaos import copies
-from tests.chaos.checker import LEASED, Answer, Change, Excerpt, Lease
+from tests.chaos.checker import LEASED_PREFIX, Answer, Change, Excerpt, Lease
 from tests.chaos.corruption import FLIPPED
 
 rpc = etcd3.etcdrpc
@@ -101,7 +101,7 @@ class Client(threading.Thread):
         raise NotImplementedError
 
 
-class Asking(Client):
+class ReadWriteClient(Client):
     """Writes and reads random keys."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
@@ -139,7 +139,7 @@ class Asking(Client):
         )
 
 
-class Leasing(Asking):
+class LeaseClient(ReadWriteClient):
     """Writes leased keys, renews each lease for a random time, and then lets it expire."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
@@ -153,7 +153,7 @@ class Leasing(Asking):
             granted = etcd.leasestub.LeaseGrant(
                 rpc.LeaseGrantRequest(TTL=TTL), timeout=TIMEOUT_SECONDS
             )
-            key = f"{LEASED}{self.name}-{len(self.answers)}"
+            key = f"{LEASED_PREFIX}{self.name}-{len(self.answers)}"
             write = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
             self._send_and_record(etcd.kvstub.Put, write, lease=granted.ID)
             self._record_lease(granted, key, begun)
@@ -175,7 +175,7 @@ class Leasing(Asking):
         return next(iter(etcd.leasestub.LeaseKeepAlive(request, timeout=TIMEOUT_SECONDS)))
 
 
-class Watching(Client):
+class WatchClient(Client):
     """Watches all keys, and resumes after its last revision when a member fails."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
@@ -207,14 +207,14 @@ class Watching(Client):
                 self.served_at = time.monotonic()
 
 
-class Compacting(Client):
+class Compactor(Client):
     """Compacts the revisions that every watch has seen.
 
     It first reads them from each member that answers.  So the checker still has the whole history,
     and a gap in a watch is always a violation.
     """
 
-    def __init__(self, access: Access, seed: str, watching: list[Watching]) -> None:
+    def __init__(self, access: Access, seed: str, watching: list[WatchClient]) -> None:
         self.excerpts: dict[int, list[Excerpt]] = {}
         """The members' data before each compaction, by cluster ID."""
         self.compactions = 0
@@ -222,7 +222,7 @@ class Compacting(Client):
         super().__init__("compactor", access, seed, COMPACT_EVERY)
 
     def use(self, etcd: Any) -> None:
-        cluster = newest(etcd).cluster_id
+        cluster = current_header(etcd).cluster_id
         last = min(watch.seen.get(cluster, 0) for watch in self._watching)
         if last < 2:
             return
@@ -232,7 +232,7 @@ class Compacting(Client):
                 excerpts.append(excerpt_of(member, url, cluster, last))
         complete = [excerpt for excerpt in excerpts if excerpt.last == last]
         self.excerpts.setdefault(cluster, []).extend(complete)
-        if complete and newest(etcd).cluster_id == cluster:
+        if complete and current_header(etcd).cluster_id == cluster:
             # One less, as etcd gives no hash at the compacted revision.
             etcd.kvstub.Compact(rpc.CompactionRequest(revision=last - 1), timeout=TIMEOUT_SECONDS)
             self.compactions += 1
@@ -313,7 +313,7 @@ def voters_of(etcd: Any) -> dict[str, str]:
     return {member.name: str(urlsplit(member.peerURLs[0]).hostname) for member in members}
 
 
-def newest(etcd: Any) -> Any:
+def current_header(etcd: Any) -> Any:
     """Return the header of a linearizable read, which has the cluster ID and current revision."""
     return etcd.kvstub.Range(rpc.RangeRequest(key=b"k"), timeout=TIMEOUT_SECONDS).header
 
@@ -328,9 +328,9 @@ def value_of(key: str, etcd: Any) -> bytes:
     return b"".join(pair.value for pair in etcd.kvstub.Range(request, timeout=TIMEOUT_SECONDS).kvs)
 
 
-def leased(etcd: Any) -> int:
-    end = f"{LEASED[:-1]}{chr(ord(LEASED[-1]) + 1)}".encode()
-    request = rpc.RangeRequest(key=LEASED.encode(), range_end=end, count_only=True)
+def count_leased_keys(etcd: Any) -> int:
+    end = f"{LEASED_PREFIX[:-1]}{chr(ord(LEASED_PREFIX[-1]) + 1)}".encode()
+    request = rpc.RangeRequest(key=LEASED_PREFIX.encode(), range_end=end, count_only=True)
     counted: int = etcd.kvstub.Range(request, timeout=TIMEOUT_SECONDS).count
     return counted
 

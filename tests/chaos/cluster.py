@@ -19,14 +19,14 @@ from attrs import define, evolve, field, frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import grpc
 from tests.chaos import record
-from tests.chaos.clients import Access, advance_raft_index, enable_users, newest, voters_of
+from tests.chaos.clients import Access, advance_raft_index, current_header, enable_users, voters_of
 from tests.chaos.corruption import Corruption
 from tests.chaos.hosts import Machines, machines
-from tests.chaos.losses import Truth
+from tests.chaos.losses import FaultLog
 from tests.chaos.witness import Witness
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, token_flag, user_flag
-from tests.end_to_end.schedulers import Scheduler, Stand, on
+from tests.end_to_end.schedulers import Scheduler, Stand, stand_on_master
 from tests.end_to_end.stand import etcd_process, executor_process
 from tests.support.real_etcd import VERSIONS, binary
 from tests.support.real_zookeeper import ZooKeeperServers
@@ -47,7 +47,7 @@ T = TypeVar("T")
 
 
 @frozen
-class Kind:
+class ClusterKind:
     """The size, etcd version and features of a cluster, which are drawn from the run's seed."""
 
     size: int
@@ -57,7 +57,7 @@ class Kind:
     volumes: bool
 
     @classmethod
-    def drawn(cls, seed: str) -> Kind:
+    def drawn(cls, seed: str) -> ClusterKind:
         both = (False, True)
         drawn = random.Random(seed).choice([*product((3, 5), (OLD, NEWEST), both, both)])
         return cls(*drawn, volumes=random.Random(f"{seed}/volumes").random() < 0.5)
@@ -68,7 +68,7 @@ class Kind:
         return f"{self.size} members, etcd {self.version}, {', '.join(labels)}"
 
 
-class Unhealed(Exception):
+class NotRecovered(Exception):
     """The cluster or its clients did not recover in time."""
 
 
@@ -76,7 +76,7 @@ class Unhealed(Exception):
 class Cluster:
     """A running cluster, with everything that a fault can hit."""
 
-    kind: Kind
+    kind: ClusterKind
     here: Stand
     machines: Machines
     zookeeper: ZooKeeperServers
@@ -140,7 +140,7 @@ class Cluster:
         deadline = time.monotonic() + seconds
         while (remaining := deadline - time.monotonic()) > 0:
             self.tend()
-            self.said()
+            self.stats()
             time.sleep(min(remaining, 1.0))
 
     def tend(self) -> None:
@@ -172,9 +172,9 @@ class Cluster:
         deadline = time.monotonic() + HEALED_WITHIN
         while not (result := condition()):
             if time.monotonic() > deadline:
-                stats = self.said()
+                stats = self.stats()
                 why = f"{stats.get('phase', 'no scheduler acts')}: {stats.get('why', '')}"
-                raise Unhealed(f"{what}: not within {HEALED_WITHIN:g} s; {why}")
+                raise NotRecovered(f"{what}: not within {HEALED_WITHIN:g} s; {why}")
             self.wait(0.1)
         return result
 
@@ -182,7 +182,7 @@ class Cluster:
         """Wait until all members serve, and nothing is in progress.  Raises NotRecovered."""
 
         def settled() -> bool:
-            stats = self.said()
+            stats = self.stats()
             if stats.get("phase") != "healthy" or stats["under_way"]:
                 return False
             return (
@@ -206,7 +206,7 @@ class Cluster:
 
     def until(self, phase: str) -> None:
         """Wait until the cluster is in `phase`.  Raises NotRecovered."""
-        self.wait_for(lambda: self.said().get("phase") == phase, f"the cluster is {phase}")
+        self.wait_for(lambda: self.stats().get("phase") == phase, f"the cluster is {phase}")
 
     @contextmanager
     def replaced(self) -> Iterator[None]:
@@ -214,17 +214,17 @@ class Cluster:
         before = self.cluster_id()
         yield
         self.wait_for(
-            lambda: (header := self.ask(newest)) and header.cluster_id != before,
+            lambda: (header := self.ask(current_header)) and header.cluster_id != before,
             "a new cluster answers",
         )
 
     def cluster_id(self) -> int:
         """Return the cluster's ID, according to etcd.  Raises NotRecovered."""
-        return self.wait_for(lambda: self.ask(newest), "etcd answers").cluster_id
+        return self.wait_for(lambda: self.ask(current_header), "etcd answers").cluster_id
 
     def leader(self) -> str:
         """Return the name of etcd's leader.  Raises NotRecovered."""
-        return self.wait_for(lambda: self.said().get("leader"), "etcd has a leader")
+        return self.wait_for(lambda: self.stats().get("leader"), "etcd has a leader")
 
     def voters(self) -> dict[str, str]:
         """Return the host of each voter, according to etcd.  Raises NotRecovered."""
@@ -243,16 +243,16 @@ class Cluster:
 
     def back_up(self) -> Path:
         """Take a backup, and return its file."""
-        self.order("backup", "now", "-wait")
+        self.ctl("backup", "now", "-wait")
         return max(self.witness.backups.rglob("*.db"), key=lambda path: path.stat().st_mtime)
 
-    def order(self, *arguments: str) -> str:
+    def ctl(self, *arguments: str) -> str:
         """Run etcd-mesos-ctl, and return its output.  Raises NotRecovered if it fails."""
         admin = f"-admin={','.join(scheduler.admin for scheduler in self.schedulers)}"
         token = f"-token-file={self.here.folder}/token"
         result = execute(CTL, admin, token, *arguments, seconds=HEALED_WITHIN)
         if result.returncode:
-            raise Unhealed(
+            raise NotRecovered(
                 f"`etcd-mesos-ctl {' '.join(arguments)}` failed: {result.stderr.strip()}"
             )
         return result.stdout
@@ -276,7 +276,7 @@ def _stats(admin: str) -> dict[str, Any]:
 
 
 @contextmanager
-def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
+def cluster(folder: Path, kind: ClusterKind, *, apart: bool) -> Iterator[Cluster]:
     """Start a cluster, and yield it once it is healthy.  `apart` gives each host a namespace."""
     backups = folder / "backups"
     backups.mkdir()
@@ -291,7 +291,7 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
     with (
         machines(folder, HOSTS, apart=apart) as hosts,
         closing(ZooKeeperServers(1, folder / "zookeeper")) as servers,
-        on(folder, hosts.master) as stand,
+        stand_on_master(folder, hosts.master) as stand,
     ):
         servers.start()
         common_flags = (
@@ -310,7 +310,7 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
             "-backup-interval=10h",
             f"-artifact-dir={folder}/programs",
         )
-        witness = Witness(folder, backups, hosts.hosts, Truth(RESEED_TIMEOUT))
+        witness = Witness(folder, backups, hosts.hosts, FaultLog(RESEED_TIMEOUT))
         new_cluster = Cluster(
             *(
                 kind,

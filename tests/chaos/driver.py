@@ -27,8 +27,8 @@ from pathlib import Path
 from attrs import define, field
 
 from tests.chaos import apart
-from tests.chaos.checker import early_ends, successions, violations
-from tests.chaos.cluster import OLD, Cluster, Kind, Unhealed, cluster
+from tests.chaos.checker import early_lease_expiries, successions, violations
+from tests.chaos.cluster import OLD, Cluster, ClusterKind, NotRecovered, cluster
 from tests.chaos.evidence import Clients, clients
 from tests.chaos.faults import (
     ACCIDENTS,
@@ -38,7 +38,7 @@ from tests.chaos.faults import (
     SOLITARY,
     Faults,
     accident_during,
-    possible,
+    possible_faults,
 )
 from tests.support.gray_failures import slow_disk_blocker
 
@@ -80,7 +80,7 @@ class Run:
 
         `alone` means that this process runs in its own namespaces.
         """
-        kind = Kind.drawn(self.seed)
+        kind = ClusterKind.drawn(self.seed)
         print(f"seed {self.seed}: {kind}", flush=True)
         if blocker := slow_disk_blocker():
             print(f"no disk is slow or hangs, because {blocker}", flush=True)
@@ -96,7 +96,7 @@ class Run:
                 workload.check_served()
                 workload.stop()
                 evidence = self._check_histories(running, workload)
-            except Unhealed as error:
+            except NotRecovered as error:
                 self.violations.append(str(error))
             finally:
                 self._check_reports(running)
@@ -127,7 +127,7 @@ class Run:
     def _draw_faults(self, running: Cluster) -> Iterator[list[str]]:
         """Yield the fault names of each turn.  Every kind has its turn before any repeats."""
         draw = random.Random(f"{self.seed}/order")
-        kinds = possible((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY, *GRAY), running)
+        kinds = possible_faults((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY, *GRAY), running)
         flip_draw = random.Random(f"{self.seed}/flips")
         while True:
             names = draw.sample(kinds, len(kinds))
@@ -149,7 +149,7 @@ class Run:
         for succession in successions(histories, answers):
             print(succession)
         self.violations += [*running.violations, *violations(histories, answers, watches, truth)]
-        early = list(early_ends(histories, answers, leases))
+        early = list(early_lease_expiries(histories, answers, leases))
         if running.kind.version == OLD:
             # Until 3.4.31, a former leader can revoke leases that clients still renew.
             self.known = len(early)
@@ -212,10 +212,10 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if ALONE in sys.argv:
         apart.run(lambda: main(*arguments, alone=True, flips=flipping))
-    if blocker := apart.why_not():
+    if blocker := apart.namespaces_blocker():
         print(
             f"no network is cut and no disk is full, for want of namespaces: {blocker}", flush=True
         )
         main(*arguments, alone=False, flips=flipping)
     flags = (ALONE,) if flipping else (ALONE, NO_FLIP)
-    apart.become(sys.executable, "-m", "tests.chaos.driver", *arguments, *flags)
+    apart.exec_in_namespaces(sys.executable, "-m", "tests.chaos.driver", *arguments, *flags)

@@ -9,18 +9,18 @@ from contextlib import ExitStack, contextmanager, suppress
 from attrs import define, evolve
 
 from etcdmesos.adapters.etcd.client import grpc
-from tests.chaos.checker import Answer, Change, History, Lease, first_answer, joined
+from tests.chaos.checker import Answer, Change, History, Lease, first_answer_time, join_excerpts
 from tests.chaos.clients import (
-    Asking,
-    Compacting,
-    Leasing,
-    Watching,
+    Compactor,
+    LeaseClient,
+    ReadWriteClient,
+    WatchClient,
+    count_leased_keys,
+    current_header,
     excerpt_of,
     hash_of,
-    leased,
-    newest,
 )
-from tests.chaos.cluster import Cluster, Unhealed
+from tests.chaos.cluster import Cluster, NotRecovered
 from tests.end_to_end.proxies import proxy
 
 SERVED_WITHIN = 60.0
@@ -35,9 +35,9 @@ class Clients:
     """
 
     cluster: Cluster
-    asking: list[Asking]
-    watching: list[Watching]
-    compacting: Compacting
+    asking: list[ReadWriteClient]
+    watching: list[WatchClient]
+    compacting: Compactor
 
     def stop(self) -> None:
         for client in (self.compacting, *self.asking):
@@ -49,13 +49,13 @@ class Clients:
         Raises NotRecovered if a client hangs although the cluster stays healthy.
         """
         since = time.monotonic()
-        while self.cluster.said().get("phase") == "healthy":
+        while self.cluster.stats().get("phase") == "healthy":
             waiting = [c for c in (*self.asking, *self.watching) if c.served_at < since]
             if not waiting:
                 return
             if time.monotonic() > since + SERVED_WITHIN:
                 names = ", ".join(f"{client.name} ({client.last_error})" for client in waiting)
-                raise Unhealed(
+                raise NotRecovered(
                     f"clients hang for {SERVED_WITHIN:g} s on a healthy cluster: {names}"
                 )
             self.cluster.wait(0.2)
@@ -64,7 +64,7 @@ class Clients:
         return [answer for client in self.asking for answer in client.answers]
 
     def leases(self) -> list[Lease]:
-        lease_clients = [client for client in self.asking if isinstance(client, Leasing)]
+        lease_clients = [client for client in self.asking if isinstance(client, LeaseClient)]
         return [lease for client in lease_clients for lease in client.leases.values()]
 
     def watches(self) -> list[tuple[int, list[Change]]]:
@@ -78,10 +78,10 @@ class Clients:
         """
         cluster, answers = self.cluster, self.answers()
         with cluster.access.at(cluster.urls()[0]) as etcd:
-            present = newest(etcd)
+            present = current_header(etcd)
         past = {answer.cluster for answer in answers if answer.revision} - {present.cluster_id}
         since = {
-            cluster_id: first_answer(cluster_id, answers)
+            cluster_id: first_answer_time(cluster_id, answers)
             for cluster_id in (*past, present.cluster_id)
         }
         histories = [
@@ -91,7 +91,7 @@ class Clients:
         for member in cluster.members:
             with cluster.access.at(member["clientURL"]) as etcd:
                 final.append(excerpt_of(etcd, member["name"], present.cluster_id, present.revision))
-        logs = {excerpt.member: joined([*earlier, excerpt]) for excerpt in final}
+        logs = {excerpt.member: join_excerpts([*earlier, excerpt]) for excerpt in final}
         excerpts = [*earlier, *final]
         histories.append(
             History(present.cluster_id, logs, excerpts[0].compacted, excerpts=excerpts)
@@ -113,7 +113,7 @@ class Clients:
         """Return each member's hash of its keys at the current revision."""
         by_member = {}
         with self.cluster.access.at(self.cluster.urls()[0]) as etcd:
-            last = newest(etcd).revision
+            last = current_header(etcd).revision
         for member in self.cluster.members:
             with self.cluster.access.at(member["clientURL"]) as etcd:
                 by_member[member["name"]] = hash_of(etcd, last)
@@ -124,7 +124,7 @@ class Clients:
         deadline = time.monotonic() + 60.0
         while time.monotonic() < deadline:
             with suppress(grpc.RpcError), self.cluster.access.at(self.cluster.urls()[0]) as etcd:
-                if leased(etcd) == 0:
+                if count_leased_keys(etcd) == 0:
                     return
             self.cluster.wait(0.5)
 
@@ -144,10 +144,10 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
             cluster.access,
             evolve(cluster.access, urls=lambda: [tcp.url], tls_identity=None),
         )
-        asking = [Asking(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
-        asking += [Leasing(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
-        watching = [Watching(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
-        compacting = Compacting(cluster.access, seed, watching)
+        asking = [ReadWriteClient(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
+        asking += [LeaseClient(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
+        watching = [WatchClient(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
+        compacting = Compactor(cluster.access, seed, watching)
         for client in (*asking, *watching, compacting):
             stack.callback(client.stop)
         yield Clients(cluster, asking, watching, compacting)

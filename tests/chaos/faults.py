@@ -94,7 +94,7 @@ _SINGLE_SERVERS = ("master", "zookeeper")
 Fault = Iterator[None]
 
 
-def possible(names: Sequence[str], cluster: Cluster) -> list[str]:
+def possible_faults(names: Sequence[str], cluster: Cluster) -> list[str]:
     """Return the faults among `names` that this machine can produce."""
     impossible = () if cluster.machines.apart else _NEED_NAMESPACES
     impossible += _NEED_STRACE if slow_disk_blocker() else ()
@@ -105,7 +105,7 @@ def accident_during(first: str, cluster: Cluster, draw: random.Random) -> str:
     """Draw a fault that can overlap with `first`."""
     excluded = tuple(part for part in _SINGLE_SERVERS if first.startswith(part))
     return draw.choice(
-        [name for name in possible(ACCIDENTS, cluster) if not name.startswith(excluded)]
+        [name for name in possible_faults(ACCIDENTS, cluster) if not name.startswith(excluded)]
     )
 
 
@@ -221,7 +221,7 @@ class Faults:
         with cluster.replaced():
             cluster.witness.destroy(cluster.voters(), self._shuffled_members())
             cluster.until("lost")
-            cluster.order("restore")
+            cluster.ctl("restore")
             yield
         cluster.settle()
 
@@ -253,7 +253,7 @@ class Faults:
                 cluster.violations.append(f"{voter} has the wrong value of {name}")
         if not database.exists() or corruption.wrong_value(name) not in database.read_bytes():
             cluster.violations.append(f"the data of {name} was not kept")
-        cluster.order("release", name)
+        cluster.ctl("release", name)
 
     def _flip(self, name: str, key: str, database: Path) -> bool:
         """Flip the byte, and return whether the member now has the wrong value.
@@ -361,7 +361,7 @@ class Faults:
             cluster.wait_for(is_handled, f"{name} loses its leadership or is reported as slow")
 
     def _is_reported(self, name: str) -> bool:
-        findings = self.cluster.said().get("findings", ())
+        findings = self.cluster.stats().get("findings", ())
         return any(f["member"] == name and f["name"] in _SLOW_FINDINGS for f in findings)
 
     def _pick_voter(self, *, leader: bool) -> tuple[str, int]:
@@ -443,7 +443,7 @@ class Faults:
         cluster = self.cluster
         cluster.settle()
         cluster.old_records.append(record.copy(cluster.zookeeper))
-        cluster.order("replace", self._pick_member())
+        cluster.ctl("replace", self._pick_member())
         cluster.settle()
         size = len(cluster.members)
         cluster.kill_schedulers()
@@ -456,7 +456,7 @@ class Faults:
         cluster = self.cluster
         cluster.start_schedulers()
         cluster.wait_for(
-            lambda: "-rebuild-record" in cluster.said().get("why", ""),
+            lambda: "-rebuild-record" in cluster.stats().get("why", ""),
             "the scheduler asks for -rebuild-record",
         )
         cluster.wait(self.random.uniform(0.0, 5.0))
@@ -563,23 +563,23 @@ class Faults:
 
     def leader_moved(self) -> Fault:
         self.cluster.settle()
-        self.cluster.order("move-leader")
+        self.cluster.ctl("move-leader")
         yield
 
     def member_replaced(self) -> Fault:
         self.cluster.settle()
-        self.cluster.order("replace", self._pick_member())
+        self.cluster.ctl("replace", self._pick_member())
         yield
 
     def member_restarted(self) -> Fault:
         self.cluster.settle()
-        self.cluster.order("restart", self._pick_member())
+        self.cluster.ctl("restart", self._pick_member())
         yield
 
     def cluster_resized(self) -> Fault:
         """Resize the cluster from three members to five, or from five to three."""
         self.cluster.settle()
-        self.cluster.order("resize", str(8 - len(self.cluster.members)))
+        self.cluster.ctl("resize", str(8 - len(self.cluster.members)))
         yield
 
     def cluster_rolled_out(self) -> Fault:
@@ -592,7 +592,7 @@ class Faults:
         else:
             count = self.random.randrange(500, 5000)
             cluster.restart_schedulers("-etcd-option", f"snapshot-count={count}")
-        cluster.order("rollout", "start")
+        cluster.ctl("rollout", "start")
         cluster.needs_rollout = False
         yield
 
@@ -609,7 +609,7 @@ class Faults:
         cluster.wait(self.random.uniform(1.0, 5.0))
         with cluster.replaced():
             cluster.witness.accept_rollback(backup)
-            cluster.order("restore", backup.stem, "-over-living")
+            cluster.ctl("restore", backup.stem, "-over-living")
             yield
         cluster.settle()
 
@@ -617,15 +617,15 @@ class Faults:
         """Kill an executor while the scheduler is paused, and check that nothing is launched."""
         cluster = self.cluster
         cluster.settle()
-        cluster.order("pause", "-wait")
+        cluster.ctl("pause", "-wait")
         before = cluster.machines.sandboxes()
         assert before
         _signal(self._pick_process(executor_process), signal.SIGKILL)
         yield from self._last_random_time()
         if launched := cluster.machines.sandboxes() - before:
             cluster.violations.append(f"a paused scheduler launched a task in {min(launched)}")
-        cluster.wait_for(lambda: cluster.said().get("members"), "a scheduler acts")
-        cluster.order("resume")
+        cluster.wait_for(lambda: cluster.stats().get("members"), "a scheduler acts")
+        cluster.ctl("resume")
 
     def host_drained(self) -> Fault:
         """Have Mesos drain a member's agent for maintenance, and then reactivate it."""

@@ -91,7 +91,7 @@ class Succession:
 
 
 @define(eq=False)
-class Truth:
+class FaultLog:
     """The data losses, outages and rollbacks that the driver caused during a run."""
 
     reseed_timeout: float

@@ -11,11 +11,11 @@ from tests.chaos.checker import (
     Excerpt,
     History,
     Lease,
-    early_ends,
-    joined,
+    early_lease_expiries,
+    join_excerpts,
     violations,
 )
-from tests.chaos.losses import Copy, Outage, Rollback, Survey, Truth
+from tests.chaos.losses import Copy, FaultLog, Outage, Rollback, Survey
 
 LOG = [Change(revision, f"k{revision % 2}", str(revision)) for revision in range(2, 8)]
 
@@ -34,8 +34,8 @@ def found(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=
     named = {f"etcd-{number}": log for number, log in enumerate(logs, 1)}
     watches = [(1, watch) for watch in watches]
     history = History(1, named)
-    early = early_ends([history], answers, leases)
-    return " ".join((*violations([history], answers, watches, Truth(100)), *early))
+    early = early_lease_expiries([history], answers, leases)
+    return " ".join((*violations([history], answers, watches, FaultLog(100)), *early))
 
 
 def test_a_correct_history_has_no_violations():
@@ -82,8 +82,8 @@ def test_each_planted_inconsistency_is_reported(broken, said):
 )
 def test_a_compaction_hides_no_lost_write(left, sound):
     excerpts = [Excerpt("etcd-1", 0, 6, LOG[:5]), Excerpt("etcd-2", 5, 7, left)]
-    history = History(1, {"etcd-2": joined(excerpts)}, excerpts=excerpts)
-    assert any(violations([history], WRITES, [(1, LOG)], Truth(100))) is not sound
+    history = History(1, {"etcd-2": join_excerpts(excerpts)}, excerpts=excerpts)
+    assert any(violations([history], WRITES, [(1, LOG)], FaultLog(100))) is not sound
 
 
 # A lease of 5 s: its key is written at revision 8, and deleted at 9, which READ_LATER sees.
@@ -139,7 +139,7 @@ def replaced(log=FORKED, surveys=(MAJORITY_LOST,), outages=(), rollbacks=(), ans
     past = History(1, {"a watch": LOG[:-1]})
     present = History(2, {"etcd-4": log}, 1005 if log[-1].revision > 1000 else 0, **more)
     answers = (*WRITES, READ, written(log[-1], 2, begun=200.0), *answers)
-    truth = Truth(100, list(surveys), list(outages), list(rollbacks))
+    truth = FaultLog(100, list(surveys), list(outages), list(rollbacks))
     return " ".join(violations([past, present], answers, (), truth))
 
 
@@ -229,6 +229,6 @@ def test_a_write_that_survived_one_reseed_must_survive_the_next(held, said):
     logs = (LOG, FORKED, [*LOG[:2], last])
     histories = [History(number, {"a watch": log}) for number, log in enumerate(logs, 1)]
     answers = (*WRITES, written(NEXT, 2, begun=200.0), written(last, 3, begun=400.0))
-    truth = Truth(100, [MAJORITY_LOST, fault("12", copy("c", held), at=210.0)])
+    truth = FaultLog(100, [MAJORITY_LOST, fault("12", copy("c", held), at=210.0)])
     told = " ".join(violations(histories, answers, (), truth))
     assert (said in told) if said else told == ""

@@ -14,7 +14,7 @@ from attrs import define, evolve
 
 from tests.chaos import copies
 from tests.chaos.hosts import Host
-from tests.chaos.losses import Copy, Outage, Rollback, Survey, Truth
+from tests.chaos.losses import Copy, FaultLog, Outage, Rollback, Survey
 from tests.end_to_end.stand import etcd_process, executor_process
 
 
@@ -25,7 +25,7 @@ class Witness:
     folder: Path
     backups: Path
     hosts: Sequence[Host]
-    truth: Truth
+    truth: FaultLog
 
     def destroy(self, voters: Mapping[str, str], members: Sequence[str]) -> None:
         """Kill `members` at the same moment, and delete their data directories."""

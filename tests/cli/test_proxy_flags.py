@@ -12,7 +12,7 @@ from etcdmesos.config.proxy import ProxyConfig, warnings
 from etcdmesos.daemons.proxy import Proxy, fronts
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.proxy.model import FrontKind
-from tests.cli.test_saved_files import certified
+from tests.cli.test_saved_files import proxy_tls_flags
 
 
 def parse(*arguments: str, **environment: str) -> ProxyConfig:
@@ -113,7 +113,7 @@ def test_an_unusable_temporary_folder_asks_for_the_data_dir_flag(
 
 
 def test_a_certificate_that_other_machines_can_use_is_warned_about(tmp_path: Path) -> None:
-    ca, *own = certified(tmp_path)
+    ca, *own = proxy_tls_flags(tmp_path)
     (tmp_path / "own.key").chmod(0o600)
     exposed = "-listen-client-urls=http://0.0.0.0:4001"
     [warning] = warnings(parse("-front=tcp", exposed, ca, *own))

@@ -369,7 +369,7 @@ def test_a_leading_authorization_header_name_is_stripped_from_a_secret(tmp_path)
     assert access.secrets == ("Bearer x", "Bearer y")
 
 
-def certified(folder: Path, *, as_user: bool = False) -> list[str]:
+def proxy_tls_flags(folder: Path, *, as_user: bool = False) -> list[str]:
     """Write a CA and a client certificate into `folder`, and return the proxy's flags for them."""
     ca = parse(folder, MADE.certificate, MADE.key).certificates.authority
     issued = ca.issue(client_contents("shop", time.time(), DAY, as_user=as_user))
@@ -387,13 +387,13 @@ def read_by_proxy(arguments: list[str]) -> None:
 def test_the_proxy_refuses_a_certificate_that_names_an_etcd_user(tmp_path) -> None:
     """The etcd that is its front would exit at every start."""
     with pytest.raises(BadUsage, match=r"own\.crt: names the etcd user shop"):
-        read_by_proxy(certified(tmp_path, as_user=True))
+        read_by_proxy(proxy_tls_flags(tmp_path, as_user=True))
 
 
 @pytest.mark.parametrize("how", SAVED)
 def test_the_proxy_accepts_only_tls_files_that_etcd_can_read(tmp_path, how) -> None:
     """The front opens the files itself.  It tolerates notes and CR LF, but nothing else."""
-    given = certified(tmp_path)
+    given = proxy_tls_flags(tmp_path)
     read_by_proxy(given)
     (tmp_path / "ca.crt").write_bytes(SAVED[how](MADE.certificate))
     if how in ("with CR LF", "with a note above", "with a note of another code page"):

@@ -10,7 +10,9 @@ from etcdmesos.protocol.orders import BackupReport, Means, Sending, UploadTarget
 READ_AT = 1_795_000_000.0
 """The Unix time at which the backup target is read."""
 ORIGIN = origin_of("fw-1")
-WAY = UploadTarget(means=Means.PUT, parts=("http://store:9864/?planted",), part_bytes=1 << 40)
+UPLOAD_TARGET = UploadTarget(
+    means=Means.PUT, parts=("http://store:9864/?planted",), part_bytes=1 << 40
+)
 
 
 def name_at(age: float, origin: str = ORIGIN) -> str:

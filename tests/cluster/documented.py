@@ -8,16 +8,16 @@ from etcdmesos.adapters.admin.openapi import document
 from etcdmesos.cluster.status import v1
 from tests.cluster import make
 
-WHERE = "etcdmesos/adapters/admin/openapi.yaml"
+OPENAPI_PATH = "etcdmesos/adapters/admin/openapi.yaml"
 
 
-def hold(model, now):
+def assert_status_matches_openapi(model, now):
     """Assert that /v1/status has only documented fields, and all the required ones."""
     violations = [
         f"{'.'.join(map(str, error.instance_path))}: {error.message}"
         for error in status_validator().iter_errors(v1.status(model, now))
     ]
-    assert not violations, f"/v1/status is not as {WHERE} describes it: {violations}"
+    assert not violations, f"/v1/status is not as {OPENAPI_PATH} describes it: {violations}"
 
 
 @cache

@@ -58,10 +58,18 @@ from tests.cluster.stage_log import LogDirectives
 from tests.cluster.stage_moving import MovingDirectives
 from tests.cluster.stage_restores import RestoreDirectives, restore_settings
 
-OF_THE_MASTER = {"unreachable", "unknown", "dropped", "error", "lost", "gone", "gone_by_operator"}
+MASTER_REPORTED_STATES = {
+    "unreachable",
+    "unknown",
+    "dropped",
+    "error",
+    "lost",
+    "gone",
+    "gone_by_operator",
+}
 """Task states that the master itself reports.  These updates need no acknowledgement."""
 
-OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading", "down")
+STATUS_DATA_KEYS = ("sandbox", "ended", "draining", "loading", "down")
 """The keys that an executor puts into the data of a status update."""
 
 
@@ -116,7 +124,7 @@ class Stage(
 
     # Event processing
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         """Send `event` to the controller, print the step, and answer the recurring commands.
 
         `label` is printed after the event's name.  With `quiet`, the event is printed only if it
@@ -148,7 +156,7 @@ class Stage(
         if output or phase_changed or not quiet:
             at = f" at {self.now:g} s" if quiet else ""
             phase = f": {before.phase} -> {step.model.phase}" if phase_changed else ""
-            self.say(f"{event_name(type(event))}{said and ' ' + said}{at}{phase}")
+            self.say(f"{event_name(type(event))}{label and ' ' + label}{at}{phase}")
             for line in output:
                 self.say(f"  {line}")
         if save_fails:
@@ -687,7 +695,7 @@ class Stage(
             if "=" in argument or argument == "reconciled":
                 continue
             self.count["uuid"] += 1
-            needs_no_ack = reconciled or state in OF_THE_MASTER
+            needs_no_ack = reconciled or state in MASTER_REPORTED_STATES
             status = make.status(
                 _task_id(argument),
                 TaskState[state.upper()],
@@ -698,7 +706,7 @@ class Stage(
                 message=options.get("message", ""),
                 healthy={"true": True, "false": False}.get(options.get("healthy", "")),
                 data=_encode_status_data(
-                    {k: v for k, v in options.items() if k in OF_THE_EXECUTOR}
+                    {k: v for k, v in options.items() if k in STATUS_DATA_KEYS}
                 ),
             )
             self.feed(e.TaskUpdated(status=status), f"{status.task_id} {state}")

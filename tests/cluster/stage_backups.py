@@ -51,7 +51,7 @@ class BackupDirectives:
     asked: list[Command]
     now: float
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def do_catalogue(self, *ages: str) -> None:
@@ -101,7 +101,9 @@ class BackupDirectives:
         """
         name = backed_up.name_at(0)
         if what == "opened":
-            opened = e.UploadPrepared(name=name, taken_at=backed_up.READ_AT, way=backed_up.WAY)
+            opened = e.UploadPrepared(
+                name=name, taken_at=backed_up.READ_AT, way=backed_up.UPLOAD_TARGET
+            )
             self.feed(opened)
         elif what == "counted":
             verifications = [x for x in self.asked if isinstance(x, c.VerifyBackup)]

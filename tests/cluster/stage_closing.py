@@ -73,7 +73,7 @@ class ClosingDirectives:
     stored_backups: tuple[Manifest, ...] = ()
     target = "up"
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def say(self, line: str) -> None:
@@ -124,7 +124,7 @@ class ClosingDirectives:
         assert self.etcd is not None
         run, name = self.model.backups.run, backed_up.name_at(-self.now)
         assert run is not None
-        opened = e.UploadPrepared(name=name, taken_at=self.unix_time(), way=backed_up.WAY)
+        opened = e.UploadPrepared(name=name, taken_at=self.unix_time(), way=backed_up.UPLOAD_TARGET)
         self.feed(opened, quiet=True)
         revision = int(at_revision or self.etcd.options.get("revision", 1))
         epoch = self.model.record.epoch

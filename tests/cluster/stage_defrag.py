@@ -17,7 +17,7 @@ class DefragDirectives:
     model: Model | None
     now: float
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def say(self, line: str) -> None:

@@ -65,26 +65,26 @@ class Etcd:
     def _id(self, name: str) -> str:
         return f"seed-{name}" if name == self.seed else make.member_id(name)
 
-    def answer(self, asked: Command) -> Event:
+    def answer(self, command: Command) -> Event:
         """Return the event with which etcd responds to one of the RECURRING commands."""
         distrusting = self.options.get("distrusts", "").split(",")
-        if isinstance(asked, c.ProbeMember | c.ProbeProgress) and asked.member in distrusting:
-            return e.CommandFailed(command=asked, reason="TLS: sslv3 alert certificate expired")
-        if isinstance(asked, c.ProbeProgress):
+        if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in distrusting:
+            return e.CommandFailed(command=command, reason="TLS: sslv3 alert certificate expired")
+        if isinstance(command, c.ProbeProgress):
             # `progress=slow`: a write takes longer than the usual timeout.
-            waits_long_enough = asked.patient and self.options.get("progress") == "slow"
+            waits_long_enough = command.patient and self.options.get("progress") == "slow"
             if "progress" in self.options and not waits_long_enough:
-                return e.CommandFailed(command=asked, reason="timed out")
+                return e.CommandFailed(command=command, reason="timed out")
             self.committed += 1
-            return e.ProgressMade(member=asked.member, user_token=self.options.get("token", ""))
-        if isinstance(asked, c.ListMembers):
+            return e.ProgressMade(member=command.member, user_token=self.options.get("token", ""))
+        if isinstance(command, c.ListMembers):
             if not self._quorum():
-                return e.CommandFailed(command=asked, reason="no quorum")
+                return e.CommandFailed(command=command, reason="no quorum")
             return e.MembersListed(members=self.list())
-        if isinstance(asked, c.HashMembers):
-            return self._hashes(asked)
-        assert isinstance(asked, c.ProbeMember)
-        return self._health(asked)
+        if isinstance(command, c.HashMembers):
+            return self._hashes(command)
+        assert isinstance(command, c.ProbeMember)
+        return self._health(command)
 
     def _hashes(self, command: c.HashMembers) -> Event:
         """Return the members' data hashes, which match unless an option says otherwise.

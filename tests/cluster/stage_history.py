@@ -28,7 +28,7 @@ class StageWithHistory(Stage):
         self.events = EventLog()
         self._numbers = itertools.count(1)
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         if isinstance(event, OperatorAsked) and not self.has_own_numbers:
             event = evolve(event, number=next(self._numbers))  # Stories always use the same one.
         if self.model is not None and not self.ended:
@@ -36,4 +36,4 @@ class StageWithHistory(Stage):
             step = make.CONTROLLER.step(before, event, self.now)
             for entry in entries_of_step(self.events, event, before, step, self.now):
                 self.events.add(entry, self.now, at)
-        super().feed(event, said, quiet)
+        super().feed(event, label, quiet)

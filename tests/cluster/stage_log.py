@@ -28,7 +28,7 @@ class LogDirectives:
     model: Model | None
     asked: list[Command]
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def _awaited(self, kind: type[C]) -> C:

@@ -27,7 +27,7 @@ def listed(name: str) -> ListedMember:
     )
 
 
-def found(entry: ListedMember, leader: str = "", runs: str = "3.5.30") -> FoundMember:
+def discovered_member(entry: ListedMember, leader: str = "", runs: str = "3.5.30") -> FoundMember:
     """Return a serving external member, as the discovery for -adopt reports it."""
     return FoundMember(
         id=entry.id,
@@ -47,7 +47,7 @@ class MovingDirectives:
     now: float
     muted: bool
 
-    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+    def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def say(self, line: str) -> None:
@@ -96,9 +96,11 @@ class MovingDirectives:
             members=tuple(evolve(listed(name), learner=name == learner) for name in names),
         )
         members = tuple(
-            evolve(found(entry, names[0], runs), options=options, **measured)
+            evolve(discovered_member(entry, names[0], runs), options=options, **measured)
             if entry.name != silent
-            else evolve(found(entry), client_url="", health=None, failure="connection refused")
+            else evolve(
+                discovered_member(entry), client_url="", health=None, failure="connection refused"
+            )
             for entry in self.etcd.members
         )
         cluster = FoundCluster(cluster_id="c1", members=members, auth=bool(token))

@@ -81,7 +81,7 @@ class Site(Stage):
         self._target().write(f"{manifest.name}.db", b"abc")
         self._target().write(f"{manifest.name}.json", manifests.encode(manifest))
 
-    def feed(self, event, said="", quiet=False):
+    def feed(self, event, label="", quiet=False):
         if isinstance(event, e.BackupVerified):
             *_, upload = (asked for asked in self.asked if isinstance(asked, c.PrepareUpload))
             if upload.public_keys:
@@ -89,7 +89,7 @@ class Site(Stage):
                 event = evolve(event, manifest=manifests.encrypted(event.manifest, how))
             self.put(event.manifest)
         before = self.model
-        super().feed(event, said, quiet)
+        super().feed(event, label, quiet)
         self.warnings += [text for text, warning in backup_changes(before, self.model) if warning]
 
     def do_listed(self):

@@ -36,7 +36,7 @@ from etcdmesos.statemachine.testing import faulty_world
 from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
-from tests.cluster.stage_moving import found, listed
+from tests.cluster.stage_moving import discovered_member, listed
 
 WITHOUT_QUORUM = (
     "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20\n"
@@ -225,8 +225,8 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.PrepareUpload(origin="0a0b0c0d", generation=1, epoch=1, size=1, seconds=1)
     for name in (BACKUP, backed_up.name_at(1)):
         manifest = backed_up.manifest(name)
-        yield c.VerifyBackup(manifest=manifest, way=backed_up.WAY, tags=(), seconds=1)
-        yield c.AbandonBackup(name=name, way=backed_up.WAY)
+        yield c.VerifyBackup(manifest=manifest, way=backed_up.UPLOAD_TARGET, tags=(), seconds=1)
+        yield c.AbandonBackup(name=name, way=backed_up.UPLOAD_TARGET)
         yield c.DeleteBackup(name=name)
     yield c.CheckBackup(source=Source(), origin="", refused=(), seconds=1)
     yield c.PublishSnapshot(point=POINT, seconds=1)
@@ -361,7 +361,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.MembersHashed(cluster_id="c1", hashes=HASHES)
         yield e.MemberDefragmented(sizes=sizes)
     for name in (BACKUP, backed_up.name_at(1)):
-        yield e.UploadPrepared(name=name, taken_at=1.0, way=backed_up.WAY)
+        yield e.UploadPrepared(name=name, taken_at=1.0, way=backed_up.UPLOAD_TARGET)
         yield e.BackupVerified(manifest=backed_up.manifest(name))
         yield e.BackupDrilled(drill=Drill(backup=name, at=1.0, seconds=1.0, failure="is damaged"))
         yield e.CatalogueRead(catalogue=backed_up.catalogue(name))
@@ -394,7 +394,7 @@ def events_of(model: Model) -> Iterator[Event]:
     for text in ("", "x=http://x:2380", "x=nonsense", "nonsense"):
         yield e.MoveOutAsked(number=1, member=text)
     for names in ((), ("a",), ("a", "b", "c")):
-        members = tuple(found(listed(name), "a") for name in names)
+        members = tuple(discovered_member(listed(name), "a") for name in names)
         yield e.OutsidersFound(cluster=FoundCluster(cluster_id="c1", members=members))
     for member in ("", "etcd-1", "etcd-77"):
         yield e.ReseedAsked(number=1, member=member)
@@ -457,10 +457,10 @@ def test_the_events_cover_every_class() -> None:
     assert tried == set(definition.events) - definition.automatic
 
 
-OF_THE_RECORD = (e.RecordLoaded, e.RecordUnavailable)
+RECORD_EVENTS = (e.RecordLoaded, e.RecordUnavailable)
 
 
-def hold(event: Event, step: Step, now: float) -> None:
+def assert_valid_step(event: Event, step: Step, now: float) -> None:
     """Assert the properties that every step must have."""
     assert step.model.phase in make.CONTROLLER.chart.definition.states
     assert {type(command) for command in step.commands} <= KINDS
@@ -491,10 +491,10 @@ def test_every_event_is_handled_in_every_phase_unless_the_chart_forbids_it(name:
             with pytest.raises(IllegalEvent):
                 make.CONTROLLER.step(model, event, now)
             continue
-        if isinstance(event, OF_THE_RECORD) and not model.under_way(LoadRecord):
+        if isinstance(event, RECORD_EVENTS) and not model.under_way(LoadRecord):
             continue  # these events occur only in response to LoadRecord
         step = make.CONTROLLER.step(model, event, now)
-        hold(event, step, now)
+        assert_valid_step(event, step, now)
         if isinstance(event, repeatable):
             twice = make.CONTROLLER.step(step.model, event, now)
             assert not [x for x in twice.commands if isinstance(x, c.Launch | c.Kill | c.Shutdown)]
@@ -502,14 +502,14 @@ def test_every_event_is_handled_in_every_phase_unless_the_chart_forbids_it(name:
     assert make.CONTROLLER.step(model, e.TimerFired(), now) == before
 
 
-OF_THE_WORLD = (
+RESPONSE_EVENTS = (
     *(e.CommandDone, e.CommandFailed, e.CommandUnknown, e.SaveFailed),
     *(e.RecordLoaded, e.RecordUnavailable, e.RecordPutAside),
 )
 """Events that occur only in response to a pending command."""
 ANYTHING = st.deferred(
     lambda: st.sampled_from(
-        [x for x in events_of(model_of("healthy")[0]) if not isinstance(x, OF_THE_WORLD)]
+        [x for x in events_of(model_of("healthy")[0]) if not isinstance(x, RESPONSE_EVENTS)]
     )
 )
 
@@ -587,7 +587,7 @@ class AnyEvents(
 
     def check(self, event, before, step):
         super().check(event, before, step)
-        hold(event, step, self.now)
+        assert_valid_step(event, step, self.now)
 
 
 TestAnyEvents = AnyEvents.TestCase

@@ -40,7 +40,7 @@ def played(text: str) -> str:
         directives = "\n".join(line for line in head.splitlines() if not line.startswith("#"))
         parts.append(head if expected is None else f"{head}\n{RULE}\n{stage.play(directives)}")
         if stage.model is not None:
-            documented.hold(stage.model, stage.now)
+            documented.assert_status_matches_openapi(stage.model, stage.now)
     return "\n\n".join(parts) + "\n"
 
 

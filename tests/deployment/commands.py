@@ -12,7 +12,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.support.waiting import LIMIT
 
-AS_ME = f"-service-user={pwd.getpwuid(os.geteuid()).pw_name}"
+CURRENT_USER_FLAG = f"-service-user={pwd.getpwuid(os.geteuid()).pw_name}"
 """A flag that keeps the tests independent of whether the account etcd-mesos exists."""
 
 
@@ -38,11 +38,11 @@ def check(*flags):
             failed = True
     print(output.getvalue())
     lines = {line.split()[1]: line for line in output.getvalue().splitlines()}
-    assert failed == bool(having("FAILED", lines))
+    assert failed == bool(checks_with("FAILED", lines))
     return lines
 
 
-def having(outcome, lines):
+def checks_with(outcome, lines):
     """Return the names of the checks in `lines` that have `outcome`."""
     return [name for name, line in lines.items() if line.startswith(outcome)]
 

@@ -21,7 +21,14 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.record import Origin, Record
 from tests.cli.scheduler_setups import setup_of
-from tests.deployment.commands import AS_ME, check, having, init, register_master, tree
+from tests.deployment.commands import (
+    CURRENT_USER_FLAG,
+    check,
+    checks_with,
+    init,
+    register_master,
+    tree,
+)
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.stand import BIN
 from tests.support import real_mesos, real_zookeeper
@@ -66,7 +73,12 @@ def config(tmp_path, master, monkeypatch):
     (tmp_path / "wrong").write_text("a:wrong")
     init(
         tmp_path,
-        *(f"-master={url}", f"-backup-url=file://{tmp_path}/backups", "-cluster-size=1", AS_ME),
+        *(
+            f"-master={url}",
+            f"-backup-url=file://{tmp_path}/backups",
+            "-cluster-size=1",
+            CURRENT_USER_FLAG,
+        ),
         *("-mesos-authentication-principal=etcd", "-mesos-authentication-secret-file=right"),
         *(f"-etcd-bin={binary('3.5.30')}", f"-executor-bin={BIN}/etcd-mesos-executor"),
         *("-address=127.0.0.1", "-admin-port=0", "-artifact-port=0", "-sandbox-disk-limit=1GB"),
@@ -127,7 +139,7 @@ def test_all_checks_pass_and_leave_nothing_behind(config, tmp_path, master, zook
 )
 def test_each_mistake_fails_its_own_check_with_a_remedy(config, tmp_path, mistakes):
     lines = check(config, *(flag.replace("$PWD", str(tmp_path)) for flag, *_ in mistakes.values()))
-    assert having("FAILED", lines) == list(mistakes)
+    assert checks_with("FAILED", lines) == list(mistakes)
     for name, (_, cause, remedy) in mistakes.items():
         assert cause in lines[name]
         assert remedy in lines[name]
@@ -142,7 +154,7 @@ def test_a_busy_port_a_wrong_znode_and_a_missing_tool_fail_their_checks(
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = f"-artifact-port={taken.getsockname()[1]}"
         lines = check(config, port, f"-etcd-bin={tmp_path}/etcd", f"-master={nowhere}")
-    assert having("FAILED", lines) == ["etcd", "master", "ports"]
+    assert checks_with("FAILED", lines) == ["etcd", "master", "ports"]
     assert "Remedy: install it next to" in lines["etcd"]
     assert "no Mesos master is registered there.  Remedy: check -master" in lines["master"]
     assert "is in use: stop the program" in lines["ports"]
@@ -159,7 +171,7 @@ def test_the_command_exits_although_every_server_is_silent(config):
     assert done.returncode == 1
     assert done.stderr == "etcd-mesos-ctl: these checks failed: master, record, backups\n"
     assert "Remedy: check -backup-url" in lines["backups"]
-    assert having("skipped", lines) == ["agents", "cluster"]
+    assert checks_with("skipped", lines) == ["agents", "cluster"]
 
 
 def test_the_record_is_tested_without_a_write(config, zookeeper):
@@ -168,7 +180,7 @@ def test_the_record_is_tested_without_a_write(config, zookeeper):
     ZooKeeperStore(session, path, "etcd-shop").save(evolve(RECORD, starts_from=Origin.BACKUP))
     before = session.ask(lambda zk: zk.get_async(znode))
     lines = check(config)
-    assert having("FAILED", lines) == ["cluster"]
+    assert checks_with("FAILED", lines) == ["cluster"]
     assert "-restore-from" in lines["cluster"]
     assert (
         "Remedy: use the same ZooKeeper user"
@@ -195,7 +207,7 @@ def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
         "backups": "set -backup-private-key-file",
         "cluster": "-restore-from=latest",
     }
-    assert (having("warning", lines), having("FAILED", lines)) == (list(expected), [])
+    assert (checks_with("warning", lines), checks_with("FAILED", lines)) == (list(expected), [])
     assert all(text in lines[name] for name, text in expected.items())
 
 
@@ -205,7 +217,7 @@ def test_client_certificates_in_the_folder_are_checked(config, tmp_path, days, o
     issued = Authority.read("ca.crt", "ca.key").issue(contents)
     (tmp_path / "app.crt").write_bytes(issued.certificate)
     lines = check(config)
-    assert having(outcome, lines) == ["clients"]
+    assert checks_with(outcome, lines) == ["clients"]
     assert "app.crt expire" in lines["clients"]
     assert "etcd-mesos-ctl client-cert" in lines["clients"]
 

@@ -15,10 +15,14 @@ from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import target_access
 from etcdmesos.errors import BadUsage
 from tests.cli.scheduler_setups import setup_of
-from tests.deployment.commands import AS_ME, command_of, init, tree
+from tests.deployment.commands import CURRENT_USER_FLAG, command_of, init, tree
 from tests.end_to_end.commands import CTL, execute, run
 
-FLAGS = ("-master=zk://zk1:2181,zk2:2181/dc/mesos", "-backup-url=s3://backups/etcd", AS_ME)
+FLAGS = (
+    "-master=zk://zk1:2181,zk2:2181/dc/mesos",
+    "-backup-url=s3://backups/etcd",
+    CURRENT_USER_FLAG,
+)
 SECRETS = {"token", "ca.key", "backup.key", "proxy.key", "zk-authentication"}
 
 

@@ -7,10 +7,10 @@ import pytest
 
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
-from tests.deployment.commands import AS_ME, init, tree
+from tests.deployment.commands import CURRENT_USER_FLAG, init, tree
 from tests.end_to_end.commands import execute
 
-FLAGS = ("-master=zk://zk1/mesos", "-backup-url=s3://backups/etcd", AS_ME)
+FLAGS = ("-master=zk://zk1/mesos", "-backup-url=s3://backups/etcd", CURRENT_USER_FLAG)
 
 
 def unit(folder, daemon="scheduler"):

@@ -18,14 +18,14 @@ from typing import Any, Self
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from tests.end_to_end.credentials import ROOT, Certificates, token_flag
-from tests.end_to_end.schedulers import LASTING, VERSION, Scheduler, Stand, healthy, stand
+from tests.end_to_end.schedulers import SLOW_POLL_SECONDS, VERSION, Scheduler, Stand, healthy, stand
 from tests.end_to_end.stand import (
     PRESENT_MESOS,
     destroy,
     etcd_process,
     executor_process,
     local,
-    mesos_of,
+    read_mesos_addresses,
     until,
 )
 from tests.end_to_end.writer import Writer, connected
@@ -107,7 +107,7 @@ class Cluster:
         return stats
 
     def wait_for_phase(self, phase: str) -> None:
-        until(lambda: self.stats()["phase"] == phase, f"the cluster is {phase}", LASTING)
+        until(lambda: self.stats()["phase"] == phase, f"the cluster is {phase}", SLOW_POLL_SECONDS)
 
     def backups(self) -> dict[str, Any]:
         return self.stats()["backups"]
@@ -117,9 +117,9 @@ class Cluster:
 
         Waits for the automatic first backup beforehand, because that may lack the latest writes.
         """
-        count = until(lambda: self.backups()["count"], "the first backup", LASTING)
+        count = until(lambda: self.backups()["count"], "the first backup", SLOW_POLL_SECONDS)
         self.ctl("backup", "now")
-        until(lambda: self.backups()["count"] > count, "another backup", LASTING)
+        until(lambda: self.backups()["count"] > count, "another backup", SLOW_POLL_SECONDS)
         return self.backups()["newest"]["name"]
 
     # Clients
@@ -230,7 +230,7 @@ def local_cluster(
     flags = (f"-cluster-size={size}", f"-etcd-bin={binary(version)}", *flags)
     with local(folder, *flags, mesos=mesos) as daemon:
         tls = Certificates(folder / "run" / "tls") if "-tls" in flags else None
-        started = Stand(folder, *mesos_of(daemon))
+        started = Stand(folder, *read_mesos_addresses(daemon))
         etcd_cluster = Cluster(started, name="default", size=size, version=version, tls=tls)
         admin = daemon.wait_for("dashboard: http://").partition("/")[0]
         etcd_cluster.scheduler = Scheduler(daemon, admin, f"{folder}/run/admin-token")

@@ -52,6 +52,6 @@ def pytest_runtest_makereport(
     if report.failed and report.when == "call":
         for fixture in item.funcargs.values():
             if isinstance(fixture, Cluster) and fixture.scheduler:
-                lines = diagnosis.known([fixture.scheduler.daemon], fixture.folder)
+                lines = diagnosis.diagnostic_lines([fixture.scheduler.daemon], fixture.folder)
                 report.sections.append(("What the daemons say", "\n".join(lines)))
     return report

@@ -16,16 +16,16 @@ from pathlib import Path
 from typing import Any, Protocol
 from urllib.request import ProxyHandler, build_opener
 
-LINES = 60
+OUTPUT_LINES = 60
 """The number of lines to show from the end of each daemon's output."""
-LOGS = {"executor.log": 25, "etcd.log": 8, "stderr": 5}
+LINES_PER_LOG = {"executor.log": 25, "etcd.log": 8, "stderr": 5}
 """The number of lines to show from the end of each log file in a sandbox."""
-EVENTS = 40
-STACKS_WITHIN = 2.0
+MAX_EVENTS = 40
+STACK_DUMP_SECONDS = 2.0
 """How long to wait for a stack dump.  A process that got SIGSTOP never writes one."""
 
 
-class Talking(Protocol):
+class CapturedProcess(Protocol):
     """A process whose output is captured line by line."""
 
     program: str
@@ -34,34 +34,36 @@ class Talking(Protocol):
     def drain(self) -> list[str]: ...
 
 
-def tell(daemons: Iterable[Talking], folder: Path | None = None) -> None:
+def print_diagnostics(daemons: Iterable[CapturedProcess], folder: Path | None = None) -> None:
     """Print the state of `daemons`, and the sandbox logs and the record below `folder`."""
-    print(*known(daemons, folder), sep="\n")
+    print(*diagnostic_lines(daemons, folder), sep="\n")
 
 
-def known(daemons: Iterable[Talking], folder: Path | None = None) -> Iterator[str]:
+def diagnostic_lines(
+    daemons: Iterable[CapturedProcess], folder: Path | None = None
+) -> Iterator[str]:
     """Yield the state of `daemons`, and the sandbox logs and the record below `folder`."""
     for daemon in daemons:
         status = daemon.process.poll()
         lines = daemon.drain() if status is not None else _output_with_stacks(daemon)
         state = "runs" if status is None else f"ended with {status}"
         yield _title(f"{daemon.program} ({daemon.process.pid}, {state}) said")
-        yield from lines[-LINES:]
+        yield from lines[-OUTPUT_LINES:]
         if status is None and (admin := _admin_address(lines)):
             yield _title(f"{admin} answers")
             yield from _status_lines(admin)
     for path in _files(folder) if folder else ():
         yield _title(str(path))
-        yield from _tail(path, LOGS.get(path.name, 40))
+        yield from _tail(path, LINES_PER_LOG.get(path.name, 40))
 
 
-def _output_with_stacks(daemon: Talking) -> list[str]:
+def _output_with_stacks(daemon: CapturedProcess) -> list[str]:
     """Return the daemon's output.  Make a scheduler dump its threads' stacks first."""
     lines = daemon.drain()
     if not daemon.program.endswith("etcd-mesos-scheduler"):
         return lines
     before = len(lines)
-    deadline = time.monotonic() + STACKS_WITHIN
+    deadline = time.monotonic() + STACK_DUMP_SECONDS
     daemon.process.send_signal(signal.SIGUSR1)
     while time.monotonic() < deadline and not any("(most recent" in s for s in lines[before:]):
         time.sleep(0.05)
@@ -90,7 +92,7 @@ def _status_lines(admin: str) -> Iterator[str]:
     except Exception as error:
         yield f"nothing more: {error!r}"
         return
-    for event in events[-EVENTS:]:
+    for event in events[-MAX_EVENTS:]:
         yield f"{event['time']} {event['kind']}: {event['text']}"
 
 
@@ -108,7 +110,7 @@ def _files(folder: Path) -> list[Path]:
     """Return the paths of the sandbox logs and the record, skipping the `latest` symlinks."""
     logs = [
         path
-        for name in LOGS
+        for name in LINES_PER_LOG
         for path in folder.glob(f"run/**/executors/*/runs/*/{name}")
         if path.parent.name != "latest"
     ]

@@ -15,7 +15,7 @@ import pytest
 
 from tests.end_to_end.stand import until
 from tests.end_to_end.test_enforced_memory import removed
-from tests.end_to_end.test_power_cut import REMEMBERS
+from tests.end_to_end.test_power_cut import PERSISTENT_REGISTRY
 from tests.support import real_containerizer, real_mesos
 
 IMAGE = "busy"
@@ -87,7 +87,7 @@ def mesos_with_image(folder: Path, root: Path):
             for n in range(3)
         }
         with real_mesos.mesos(
-            folder, master=REMEMBERS, agent=flags, of_agent=flags_by_agent
+            folder, master=PERSISTENT_REGISTRY, agent=flags, of_agent=flags_by_agent
         ) as mesos:
             library = real_mesos.LIBRARY
             (folder / "programs" / "mesos-containerizer").write_text(

@@ -9,7 +9,7 @@ from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.stand import until
 
 
-def killed_at_each_step(here: Cluster, done: Callable[[Any], Any], least: int = 5) -> None:
+def kill_scheduler_at_each_step(here: Cluster, done: Callable[[Any], Any], least: int = 5) -> None:
     """Kill and restart the scheduler whenever a member makes progress, until `done(record)`.
 
     The last scheduler keeps running.  `least` is the minimum number of kills: the exact number

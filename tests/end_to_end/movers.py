@@ -18,7 +18,7 @@ from etcdmesos.etcd.members import etcd_tls_options
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import CTL, ctl, execute
 from tests.end_to_end.credentials import ROOT, user_flag
-from tests.end_to_end.killing import killed_at_each_step
+from tests.end_to_end.killing import kill_scheduler_at_each_step
 from tests.end_to_end.schedulers import stand
 from tests.end_to_end.stand import until
 from tests.support.free_ports import free_port
@@ -29,7 +29,7 @@ NAME = members_name("etcd-mycluster")
 
 
 @define(eq=False)
-class Elsewhere:
+class ExternalMembers:
     """etcd members that run outside Mesos, each started by a command line."""
 
     folder: Path
@@ -147,7 +147,7 @@ class Mover:
     """Moves members between a cluster on Mesos and `elsewhere`."""
 
     cluster: Cluster
-    elsewhere: Elsewhere
+    elsewhere: ExternalMembers
 
     def divided(self) -> tuple[int, int]:
         """Count the members as (external, on Mesos).  Return (0, 0) during a membership change."""
@@ -156,7 +156,9 @@ class Mover:
     def killed_until(self, outside: int) -> None:
         """Kill the scheduler at each step, until `outside` of the three members are external."""
         wanted = (outside, 3 - outside)
-        killed_at_each_step(self.cluster, lambda record: _member_counts(record) == wanted, least=1)
+        kill_scheduler_at_each_step(
+            self.cluster, lambda record: _member_counts(record) == wanted, least=1
+        )
         if outside < 3:
             self.cluster.healthy()
 
@@ -197,7 +199,7 @@ def _member_counts(record: dict[str, Any]) -> tuple[int, int]:
 @contextmanager
 def moving(
     folder: Path, version: str, *flags: str, secure: bool = False
-) -> Iterator[tuple[Elsewhere, Callable[..., Mover]]]:
+) -> Iterator[tuple[ExternalMembers, Callable[..., Mover]]]:
     """Start Mesos.  Yield `ExternalMembers`, and a function that prepares to adopt their URLs."""
     files = (str(folder / "ca.crt"), str(folder / "ca.key")) if secure else ("", "")
     if secure:
@@ -208,7 +210,7 @@ def moving(
             f"-adopt-{kind}-file={folder}/elsewhere/{name}" for kind, name in external_files.items()
         )
         flags = (*flags, *ca_flags, *adopt_flags, user_flag(folder))
-    elsewhere = Elsewhere(folder / "elsewhere", version, files)
+    elsewhere = ExternalMembers(folder / "elsewhere", version, files)
     with stand(folder) as mesos:
 
         def adopting(urls: list[str]) -> Mover:

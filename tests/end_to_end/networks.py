@@ -49,7 +49,7 @@ def other_network() -> Iterator[tuple[str, ...]]:
         holder.stdin.close()
 
 
-def move(sandbox: Path, prefix: tuple[str, ...]) -> None:
+def move_to_network(sandbox: Path, prefix: tuple[str, ...]) -> None:
     """Make the sandbox's etcd run in the network namespace of `prefix` from its next start."""
     etcd = sandbox / "etcd"
     etcd.rename(sandbox / "etcd.moved")
@@ -57,7 +57,7 @@ def move(sandbox: Path, prefix: tuple[str, ...]) -> None:
     etcd.chmod(0o755)
 
 
-class Doors:
+class PortForwarder:
     """Forwards TCP connections for chosen addresses between the two network namespaces."""
 
     def __init__(self, prefix: tuple[str, ...]) -> None:

@@ -18,7 +18,7 @@ from tests.end_to_end.stand import BIN, get
 from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support.real_etcd import binary
 
-ELECTION = 10.0
+MAX_ELECTION_SECONDS = 10.0
 """Seconds that a client may wait for a leader on a busy machine; an outage would be far longer."""
 
 
@@ -41,8 +41,10 @@ def writing(through: Proxy) -> Iterator[None]:
     with Writer([through.url]) as writer:
         yield
         writer.wait_for(1)
-    assert writer.longest_pause() < ELECTION
-    assert sum(failure.seconds for failure in writer.failures) < ELECTION, writer.failures
+    assert writer.longest_pause() < MAX_ELECTION_SECONDS
+    assert sum(failure.seconds for failure in writer.failures) < MAX_ELECTION_SECONDS, (
+        writer.failures
+    )
     assert lost_revisions([writer], through.url) == []
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.json_api import call, put
-from tests.end_to_end.schedulers import LASTING
+from tests.end_to_end.schedulers import SLOW_POLL_SECONDS
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import lost_revisions
 from tests.support.real_etcd import etcdctl
@@ -19,7 +19,7 @@ from tests.support.real_etcd import etcdctl
 TIMEOUT = 5.0
 """The shortest -reseed-timeout that a scheduler accepts."""
 QUICK_RESEED = f"-reseed-timeout={TIMEOUT:g}"
-QUICK_TO_LOSE = ("-agent-ping-timeout-seconds=0.5",)
+SHORT_AGENT_TIMEOUT = ("-agent-ping-timeout-seconds=0.5",)
 """Flags with which Mesos marks a silent agent unreachable after five pings of 0.5 s."""
 
 
@@ -29,9 +29,9 @@ def reseed_stage(here: Cluster) -> str:
     return "" if reseed is None else reseed["stage"]
 
 
-def reseeded(here: Cluster) -> dict[str, Any]:
+def wait_for_reseed(here: Cluster) -> dict[str, Any]:
     """Wait for a reseed, and check and return its report."""
-    report = until(lambda: here.stats().get("reseeds"), "reseeded", LASTING)[-1]
+    report = until(lambda: here.stats().get("reseeds"), "reseeded", SLOW_POLL_SECONDS)[-1]
     assert here.stats()["cluster_id"] != ""
     assert report["generation"] == here.stats()["generation"] > here.first_generation
     assert report["highest_revision"] >= report["revision"]
@@ -39,7 +39,7 @@ def reseeded(here: Cluster) -> dict[str, Any]:
     return report
 
 
-def kept_what_it_promised(here: Cluster, report: Mapping[str, Any]) -> list[int]:
+def check_reseed_guarantees(here: Cluster, report: Mapping[str, Any]) -> list[int]:
     """Assert that only writes after the seed's revision were lost, and return their revisions.
 
     The seed must also accept a write.  If the reseed bumped the revision, that write's revision
@@ -72,7 +72,7 @@ def stopped(*pids: int) -> Iterator[None]:
                 os.kill(pid, signal.SIGCONT)
 
 
-class Gate:
+class EtcdStartGate:
     """Wraps a member's etcd binary, so that each start blocks until `let_one_through` is called."""
 
     def __init__(self, sandbox: Path, *, copies: bool = True) -> None:
@@ -92,7 +92,7 @@ class Gate:
         self._ticket.touch()
 
 
-def lead(here: Cluster, name: str) -> None:
+def transfer_leadership(here: Cluster, name: str) -> None:
     """Make the member `name` the leader, and wait until it reports that."""
     urls = {member["name"]: member["clientURL"] for member in here.members().values()}
     response = status(urls[name])

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.end_to_end.clusters import Cluster, cluster
-from tests.end_to_end.json_api import call, coded, keys, put
+from tests.end_to_end.json_api import call, keys, put, to_base64
 
 WRITTEN = {f"key-{n}": f"value-{n}" for n in range(20)}
 LAST_REVISION = 1 + len(WRITTEN)
@@ -25,7 +25,11 @@ def cluster_with_keys(folder: Path, *flags: str, **options: Any) -> Iterator[Clu
     with cluster(folder, f"-backup-url=file://{folder}/backups", *flags, **options) as here:
         url = here.endpoints()[0]
         call(url, "/v3/lease/grant", {"TTL": 3600, "ID": LEASE})
-        call(url, "/v3/kv/put", {"key": coded("key-0"), "value": coded("value-0"), "lease": LEASE})
+        call(
+            url,
+            "/v3/kv/put",
+            {"key": to_base64("key-0"), "value": to_base64("value-0"), "lease": LEASE},
+        )
         last = max(put(url, key, value) for key, value in WRITTEN.items() if key != "key-0")
         assert last == LAST_REVISION
         # A follower may be behind, and so may its snapshot.
@@ -33,33 +37,33 @@ def cluster_with_keys(folder: Path, *flags: str, **options: Any) -> Iterator[Clu
         yield here
 
 
-def logged(here: Cluster) -> int:
+def last_logged_revision(here: Cluster) -> int:
     """Return the newest revision that the change log can restore, or 0."""
     windows = here.backups()["change_log"]["windows"]
     return max((window["last_revision"] for window in windows), default=0)
 
 
-def restored(here: Cluster, before: dict[str, Any]) -> dict[str, Any]:
+def wait_for_restore(here: Cluster, before: dict[str, Any]) -> dict[str, Any]:
     """Wait until the cluster is healthy, check it, and return the report of the restore."""
     after = here.healthy()
     report = after["restores"][-1]
     assert after["cluster_id"] not in ("", before["cluster_id"])
     assert report["generation"] == after["generation"] > before["generation"]
     assert not {m["name"] for m in after["members"]} & {m["name"] for m in before["members"]}
-    holds_everything(after["members"][0]["clientURL"], report)
+    assert_data_restored(after["members"][0]["clientURL"], report)
     return report
 
 
-def holds_everything(url: str, report: dict[str, Any]) -> None:
+def assert_data_restored(url: str, report: dict[str, Any]) -> None:
     """Assert that the keys and the lease were restored, and that revisions keep increasing."""
     assert keys(url, "key-") == WRITTEN
     lease = call(url, "/v3/lease/timetolive", {"ID": LEASE, "keys": True})
     assert int(lease["TTL"]) > 0
-    assert lease["keys"] == [coded("key-0")]
+    assert lease["keys"] == [to_base64("key-0")]
     first = put(url, "first", "write")
     assert first > (LAST_REVISION if report["bump"] else report["revision"])
 
 
-def another(folder: Path, number: int) -> tuple[str, ...]:
+def other_framework_flags(folder: Path, number: int) -> tuple[str, ...]:
     """Return the flags for another framework whose cluster has the same name."""
     return (f"-framework-name=f-{number}", f"-zk-framework-persist=file://{folder}/record-{number}")

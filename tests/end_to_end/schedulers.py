@@ -21,7 +21,7 @@ from tests.end_to_end.stand import (
     etcd_process,
     get,
     local,
-    mesos_of,
+    read_mesos_addresses,
     stats,
     until,
 )
@@ -31,12 +31,12 @@ from tests.support.waiting import LIMIT
 
 OLD, VERSION = VERSIONS
 PROBES = "-probe-interval-seconds=1"
-LASTING = 0.3
+SLOW_POLL_SECONDS = 0.3
 """The polling interval for a state that lasts.  Each poll costs the scheduler CPU time."""
 SESSION = 10.0
 """Seconds after which ZooKeeper lets the next scheduler take over.  A scheduler gives ZooKeeper a
 third of that to answer, which a busy machine needs."""
-OF_SESSION = f"-zk-session-timeout-seconds={SESSION:g}"
+SESSION_FLAG = f"-zk-session-timeout-seconds={SESSION:g}"
 
 
 @define(eq=False)
@@ -167,15 +167,15 @@ def healthy(scheduler: Scheduler, without: Collection[str] = ()) -> dict[str, An
         return current if current["phase"] == "healthy" and not remaining else None
 
     what = f"healthy without {', '.join(without)}" if without else "healthy"
-    return until(when_healthy, what, LASTING)
+    return until(when_healthy, what, SLOW_POLL_SECONDS)
 
 
-def seen(condition: Callable[[], bool], what: str) -> None:
+def poll_without_pause(condition: Callable[[], bool], what: str) -> None:
     """Wait for a condition that may hold for only a few milliseconds."""
     until(condition, what, pause=0.0)
 
 
-def caught(stand: Stand, lost: str, moment: Callable[[dict[str, Any]], bool]) -> bool:
+def catch_replacement_at(stand: Stand, lost: str, moment: Callable[[dict[str, Any]], bool]) -> bool:
     """Poll until `moment(record)` holds.  Return False if `lost` is fully replaced first.
 
     The moment may last only milliseconds, during which this process may not be scheduled.
@@ -192,7 +192,7 @@ def caught(stand: Stand, lost: str, moment: Callable[[dict[str, Any]], bool]) ->
     return bool(until(outcome, f"{lost} is being replaced", pause=0.0) == "caught")
 
 
-def listed(stand: Stand, scheduler: Scheduler) -> list[str]:
+def listed_voters(stand: Stand, scheduler: Scheduler) -> list[str]:
     """Return the sorted names of the voters in etcd's member list."""
     endpoints = ",".join(m["clientURL"] for m in scheduler.stats()["members"])
     output = etcdctl(VERSION, endpoints, "member", "list", "-w=json")
@@ -203,12 +203,12 @@ def listed(stand: Stand, scheduler: Scheduler) -> list[str]:
 def stand(folder: Path, *flags: str) -> Iterator[Stand]:
     """Start Mesos with five agents, and yield its `Stand`.  `flags` go to etcd-mesos-local."""
     with local(folder, "-mesos-only", "-agents=5", *flags) as mesos:
-        with on(folder, *mesos_of(mesos)) as test_stand:
+        with stand_on_master(folder, *read_mesos_addresses(mesos)) as test_stand:
             yield test_stand
 
 
 @contextmanager
-def on(folder: Path, master: str, control: str = "") -> Iterator[Stand]:
+def stand_on_master(folder: Path, master: str, control: str = "") -> Iterator[Stand]:
     """Yield a `Stand` for a Mesos that already runs below `folder`.
 
     Kill its schedulers on exit.
@@ -217,7 +217,7 @@ def on(folder: Path, master: str, control: str = "") -> Iterator[Stand]:
     try:
         yield test_stand
     except BaseException:
-        diagnosis.tell([scheduler.daemon for scheduler in test_stand.started])
+        diagnosis.print_diagnostics([scheduler.daemon for scheduler in test_stand.started])
         raise
     finally:
         for scheduler in test_stand.started:

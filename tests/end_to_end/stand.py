@@ -25,13 +25,13 @@ from tests.support.real_etcd import VERSIONS
 from tests.support.waiting import LIMIT, TimedOut
 
 BIN = PROJECT / "bin"
-BOTH = [pytest.param("real", marks=real_mesos.needed), "embedded"]
+BOTH_MESOS_KINDS = [pytest.param("real", marks=real_mesos.needed), "embedded"]
 """Parameters for a test that runs on both Apache Mesos and the embedded Mesos.
 
 Few tests need to, because tests/local_mesos/contract checks that both behave the same towards a
 scheduler.
 """
-PRESENT_MESOS = "real" if real_mesos.here() else "embedded"
+PRESENT_MESOS = "real" if real_mesos.is_installed() else "embedded"
 """The Mesos on which all other tests run."""
 on_each_etcd = pytest.mark.parametrize(
     "version", [VERSIONS[-1], pytest.param(VERSIONS[0], marks=pytest.mark.long)]
@@ -136,13 +136,13 @@ def local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) -> Iterator
         try:
             yield daemon
         except BaseException:
-            diagnosis.tell([daemon], folder)
+            diagnosis.print_diagnostics([daemon], folder)
             raise
         finally:
             daemon.end()
 
 
-def mesos_of(daemon: Daemon) -> tuple[str, str]:
+def read_mesos_addresses(daemon: Daemon) -> tuple[str, str]:
     """Return host:port of the master and of the control API, from etcd-mesos-local's output."""
     master = daemon.wait_for("Mesos master: http://").split(" ")[0]
     return master, daemon.wait_for("control of Mesos: http://")

@@ -10,7 +10,7 @@ import pytest
 
 from etcdmesos import discovery
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.schedulers import healthy, on
+from tests.end_to_end.schedulers import healthy, stand_on_master
 from tests.end_to_end.stand import get, until
 from tests.support.fetching import PROJECT
 from tests.support.real_mesos import mesos, needed
@@ -27,7 +27,7 @@ def principals(master: str) -> list[str]:
 
 def test_a_wrong_mesos_user_can_be_corrected_by_a_restart(tmp_path: Path) -> None:
     """Mesos never changes a framework's user, so each launch names the user itself."""
-    with mesos(tmp_path) as real, on(tmp_path, real.master.address) as here:
+    with mesos(tmp_path) as real, stand_on_master(tmp_path, real.master.address) as here:
         first = here.scheduler("-mesos-user=nosuch")
         until(lambda: "-mesos-user must name an account" in first.stats()["why"], "it is said")
         first.kill()
@@ -48,7 +48,7 @@ def test_a_running_cluster_gets_a_principal_without_restarting_members(tmp_path:
         "-mesos-authentication-principal=etcd",
         f"-mesos-authentication-secret-file={secret}",
     )
-    with mesos(tmp_path) as real, on(tmp_path, real.master.address) as here:
+    with mesos(tmp_path) as real, stand_on_master(tmp_path, real.master.address) as here:
         first = here.scheduler()
         healthy(first)
         etcds = here.etcds(*GANG)
@@ -114,7 +114,7 @@ def test_the_documented_acls_suffice_to_start_discover_and_uninstall(tmp_path: P
     }
     with (
         mesos(tmp_path, agents=1, master=strict) as real,
-        on(tmp_path, real.master.address) as here,
+        stand_on_master(tmp_path, real.master.address) as here,
     ):
         scheduler = here.scheduler(
             *("-cluster-size=1", "-mesos-role=infra/etcd", token_flag(tmp_path)),

@@ -17,9 +17,9 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import Certificates
-from tests.end_to_end.schedulers import healthy, on
+from tests.end_to_end.schedulers import healthy, stand_on_master
 from tests.end_to_end.stand import BIN, until
-from tests.end_to_end.test_power_cut import REMEMBERS, power_cut
+from tests.end_to_end.test_power_cut import PERSISTENT_REGISTRY, power_cut
 from tests.support import real_mesos
 
 pytestmark = [
@@ -76,7 +76,7 @@ def test_a_cluster_heals_reseeds_and_restores_on_agents_without_python(roots, se
     with (
         file_server(tmp_path / "server") as server,
         real_mesos.mesos(tmp_path / "mesos", agents=len(agents), of_agent=agents) as mesos,
-        on(tmp_path, mesos.master.address) as started,
+        stand_on_master(tmp_path, mesos.master.address) as started,
     ):
         flags = (
             f"-backup-url={server.url}/etcd",
@@ -108,8 +108,8 @@ def test_status_names_the_sandboxes_that_an_agents_image_hides(roots, seen, tmp_
     for flags in images.values():
         del flags["work_dir"]  # the default work_dir is invisible in the containers
     with (
-        real_mesos.mesos(tmp_path / "mesos", of_agent=images, master=REMEMBERS) as mesos,
-        on(tmp_path, mesos.master.address) as here,
+        real_mesos.mesos(tmp_path / "mesos", of_agent=images, master=PERSISTENT_REGISTRY) as mesos,
+        stand_on_master(tmp_path, mesos.master.address) as here,
     ):
         before = healthy(here.scheduler())
         power_cut(mesos, here)

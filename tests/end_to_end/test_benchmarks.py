@@ -59,7 +59,7 @@ LONG = {
     "name", [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SHORTEST]
 )
 def test_a_benchmark_prints_its_figures(name):
-    if name == "disruption" and (blocker := apart.why_not() or slow_disk_blocker()):
+    if name == "disruption" and (blocker := apart.namespaces_blocker() or slow_disk_blocker()):
         pytest.skip(blocker)
     assert_prints_figures(name)
 

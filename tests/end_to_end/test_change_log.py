@@ -25,7 +25,7 @@ from etcdmesos.etcd.users import Users
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, Certificates, user_flag
 from tests.end_to_end.load import load
-from tests.end_to_end.schedulers import LASTING, names
+from tests.end_to_end.schedulers import SLOW_POLL_SECONDS, names
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import PREFIX, Writer, connected
 from tests.support.age_keys import Key
@@ -99,7 +99,7 @@ def stored(here: Cluster, revision: int) -> str:
         done = reached and log["state"] == "following"
         return said["backups"]["newest"]["name"] if done else ""
 
-    return str(until(following, f"revision {revision} is stored", LASTING))
+    return str(until(following, f"revision {revision} is stored", SLOW_POLL_SECONDS))
 
 
 def backup_with(here: Cluster, users: Users) -> str:
@@ -110,7 +110,7 @@ def backup_with(here: Cluster, users: Users) -> str:
         content = (here.folder / "backups" / "mycluster" / f"{name}.json").read_bytes()
         return name if manifest.decode(content, "mycluster", name).users == users else ""
 
-    return str(until(found, f"a backup with {users}", LASTING))
+    return str(until(found, f"a backup with {users}", SLOW_POLL_SECONDS))
 
 
 def move_leader(here: Cluster) -> None:

@@ -15,7 +15,7 @@ from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.load import load
-from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
+from tests.end_to_end.schedulers import SESSION_FLAG, Stand, stand
 from tests.end_to_end.stand import get, on_each_etcd, until
 from tests.end_to_end.writer import FAILURES
 from tests.support import real_zookeeper
@@ -31,7 +31,7 @@ def new_site(here: Stand, name: str, *flags: str, **options: Any) -> Cluster:
     flags = (
         f"-zk-framework-persist={real_zookeeper.shared(1).url(f'/{here.folder.name}-{name}')}",
         f"-backup-url=file://{folder}/backups",
-        *(OF_SESSION, CHEAP_LOGINS, user_flag(folder), "-artifact-port=0"),
+        *(SESSION_FLAG, CHEAP_LOGINS, user_flag(folder), "-artifact-port=0"),
         *("-probe-interval-seconds=2", "-backup-drill-interval=0", *flags),
     )
     site = Cluster(here, *flags, name=name, tls=Certificates.create(folder / "tls"), **options)

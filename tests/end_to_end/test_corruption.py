@@ -6,7 +6,7 @@ import pytest
 
 from etcdmesos import discovery
 from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.restores import WRITTEN, cluster_with_keys, restored
+from tests.end_to_end.restores import WRITTEN, cluster_with_keys, wait_for_restore
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import executor_process, get, until
 from tests.support.damage import break_entry, overwrite
@@ -120,4 +120,4 @@ def test_a_lost_cluster_skips_a_backup_that_does_not_restore(tmp_path):
         bad, before = here.back_up(), here.stats()
         here.lose()
         assert f"Skipped: {bad} does not restore" in here.ctl("restore", "-older", "-wait")
-        assert restored(here, before)["source"] == good
+        assert wait_for_restore(here, before)["source"] == good

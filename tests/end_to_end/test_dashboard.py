@@ -8,8 +8,8 @@ from datetime import datetime
 import pytest
 
 from tests.end_to_end import schedulers
-from tests.end_to_end.json_api import call, coded, keys, put
-from tests.end_to_end.schedulers import OF_SESSION, healthy, stand
+from tests.end_to_end.json_api import call, keys, put, to_base64
+from tests.end_to_end.schedulers import SESSION_FLAG, healthy, stand
 from tests.end_to_end.stand import BIN, get, local, until
 from tests.support.browser import browser, needs_browser
 from tests.support.free_ports import free_port
@@ -23,7 +23,7 @@ SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
 def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
     """When the active scheduler is killed, the page keeps working and offers commands."""
     record = f"-zk-framework-persist={shared(1).url('/dashboard')}"
-    flags = (record, OF_SESSION)
+    flags = (record, SESSION_FLAG)
     with stand(tmp_path / "run") as on, browser(tmp_path / "profile") as window:
         leader = on.scheduler(*flags, artifact_port=0)
         healthy(leader)
@@ -61,8 +61,8 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
         until(logged_until, "the change log has started")
         put(url, "/key", "good")
         call(url, "/v3/lease/grant", {"TTL": 3600, "ID": 7})
-        lock = {"key": coded("/key<b>lock</b>"), "lease": 7}
-        call(url, "/v3/kv/put", {**lock, "value": coded("former")})
+        lock = {"key": to_base64("/key<b>lock</b>"), "lease": 7}
+        call(url, "/v3/kv/put", {**lock, "value": to_base64("former")})
         written = time.time()
         until(lambda: logged_until() > written + 8, "there is a window to click in", 0.5)
         window.look()
@@ -74,7 +74,7 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
             window.wait(SHOWN.format("timeline"), status()["backups"]["newest"]["name"])
             window.click(".window rect", 0.7)
         put(url, "/key", "a mistake")
-        call(url, "/v3/kv/put", {**lock, "value": coded("current")})
+        call(url, "/v3/kv/put", {**lock, "value": to_base64("current")})
         window.press("Preview restore")
         window.fill("#action [pattern]", "c")
         window.fill("#action [type=password]", (tmp_path / "run/admin-token").read_text())
@@ -98,7 +98,7 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
 def test_the_dashboard_is_still_served_after_the_executable_is_replaced(tmp_path, way):
     installed, other = tmp_path / "etcd-mesos-scheduler", BIN / "etcd-mesos-proxy"
     shutil.copy(BIN / "etcd-mesos-scheduler", installed)
-    with schedulers.on(tmp_path, f"127.0.0.1:{free_port()}") as here:
+    with schedulers.stand_on_master(tmp_path, f"127.0.0.1:{free_port()}") as here:
         scheduler = here.scheduler(f"-executor-bin={other}", executables=tmp_path)
         until(lambda: get(scheduler.admin, "/livez")[0] == 200, "it has started")
         if way == "renamed":

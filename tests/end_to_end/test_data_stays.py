@@ -13,7 +13,7 @@ from pathlib import Path
 
 from etcdmesos.executor.settings import RESTARTS_MAX
 from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.schedulers import Stand, healthy, on
+from tests.end_to_end.schedulers import Stand, healthy, stand_on_master
 from tests.end_to_end.stand import executor_process, get, state_after_startup, until
 from tests.support.quiet_server import QuietServer
 from tests.support.real_mesos import mesos, needed
@@ -47,7 +47,7 @@ def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
     with (
         small_disk(work / "agents", mebibytes=600) as disk,
         mesos(tmp_path / "mesos", agents=1, agent=agent) as real,
-        on(tmp_path, real.master.address) as here,
+        stand_on_master(tmp_path, real.master.address) as here,
     ):
         scheduler = here.scheduler(*flags)
         before = healthy(scheduler)
@@ -110,7 +110,7 @@ def test_members_restart_although_a_replaying_peer_does_not_list_them(tmp_path: 
     writes that the third has missed."""
     with (
         mesos(tmp_path / "mesos", agents=3, agent=COLLECTS_AT_ONCE) as real,
-        on(tmp_path, real.master.address) as here,
+        stand_on_master(tmp_path, real.master.address) as here,
     ):
         scheduler = here.scheduler()
         before = healthy(scheduler)

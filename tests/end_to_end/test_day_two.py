@@ -12,7 +12,7 @@ import pytest
 
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.killing import killed_at_each_step
+from tests.end_to_end.killing import kill_scheduler_at_each_step
 from tests.end_to_end.operators import (
     another_executor,
     answers_to_maintenance,
@@ -23,7 +23,7 @@ from tests.end_to_end.operators import (
     writing,
 )
 from tests.end_to_end.proxies import proxy
-from tests.end_to_end.schedulers import OLD, VERSION, healthy, listed, names, stand
+from tests.end_to_end.schedulers import OLD, VERSION, healthy, listed_voters, names, stand
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer
 from tests.support import real_mesos
@@ -71,7 +71,7 @@ def test_resizing_and_replacing_the_leader_lose_no_write(tmp_path: Path) -> None
             second = here.scheduler(given, "-cluster-size=3")
             assert len(healthy(second)["members"]) == 5
             assert last_line(second.ctl("resize", "3", "-wait")) == "there are 3 members"
-            assert listed(here, second) == sorted(names(second))
+            assert listed_voters(here, second) == sorted(names(second))
 
 
 @pytest.mark.long
@@ -93,7 +93,7 @@ def test_a_rollout_upgrades_etcd_in_place_despite_scheduler_kills(tmp_path: Path
             second.ctl("rollout", "start")
             second.ctl("rollout", "pause")
             second.ctl("rollout", "resume")
-            killed_at_each_step(second, lambda now: not now["rollout"])
+            kill_scheduler_at_each_step(second, lambda now: not now["rollout"])
             after = second.healthy()["members"]
             assert [one["version"] for one in after] == [VERSION] * 3
             assert [one["id"] for one in after] == [one["id"] for one in before]

@@ -13,7 +13,7 @@ from tests.end_to_end.commands import CTL, attempt
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, user_flag
 from tests.end_to_end.json_api import put
 from tests.end_to_end.reseeds import status
-from tests.end_to_end.schedulers import LASTING, PROBES, healthy, names, stand
+from tests.end_to_end.schedulers import PROBES, SLOW_POLL_SECONDS, healthy, names, stand
 from tests.end_to_end.stand import etcd_process, get, on_each_etcd, until
 from tests.support.real_etcd import PATIENT, binary, enable_users, etcdctl
 
@@ -135,7 +135,7 @@ def test_auto_defrag_reclaims_free_pages_before_the_quota_is_reached(
         until(
             lambda: here.etcdctl("put", "other", "") and not warned(),
             "the space is reclaimed",
-            LASTING,
+            SLOW_POLL_SECONDS,
         )
         until(lambda: not here.stats()["defrag"]["under_way"], "the run has finished")
         run = here.stats()["defrag"]

@@ -11,14 +11,14 @@ import pytest
 
 from tests.cli.ctl.operating import without_ages
 from tests.end_to_end.clusters import Cluster
-from tests.end_to_end.json_api import call, coded, keys, put
+from tests.end_to_end.json_api import call, keys, put, to_base64
 from tests.end_to_end.restores import (
     WRITTEN,
-    another,
+    assert_data_restored,
     cluster_with_keys,
-    holds_everything,
-    logged,
-    restored,
+    last_logged_revision,
+    other_framework_flags,
+    wait_for_restore,
 )
 from tests.end_to_end.schedulers import VERSION, healthy, stand
 from tests.end_to_end.stand import destroy, until
@@ -59,7 +59,7 @@ def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_pat
         here.back_up()
         put(url, "key-7", PLAINTEXT.decode())
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])
-        until(lambda: logged(here) >= last, "the change log has the last write")
+        until(lambda: last_logged_revision(here) >= last, "the change log has the last write")
         name = here.backups()["newest"]["name"]
         files = [*stored.parent.glob("[!.]*.db"), *stored.parent.rglob("[!.]*.seg")]
         assert all(file.read_bytes().startswith(b"age-encryption.org") for file in files)
@@ -68,7 +68,7 @@ def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_pat
         assert f"{name} {NEEDS_KEY}: add it to -backup-private-key-file" in refused
         KEY.saved(tmp_path / "key")
         here.ctl("restore", "-wait")
-        assert restored(here, before)["source"] == name
+        assert wait_for_restore(here, before)["source"] == name
         shown = "\n".join((*here.scheduler.daemon.drain(), here.ctl("events")))
         assert not [one for one in (KEY.private, WRONG.private, "/backup/") if one in shown]
         assert "without TLS: run" not in shown
@@ -76,9 +76,14 @@ def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_pat
         # A copy of the file, without its manifest, starts another cluster.
         copy = tmp_path / "saved.age"
         copy.write_bytes(stored.read_bytes())
-        flags = (*here.flags, *another(tmp_path, 2), given, f"-restore-from=file://{copy}")
+        flags = (
+            *here.flags,
+            *other_framework_flags(tmp_path, 2),
+            given,
+            f"-restore-from=file://{copy}",
+        )
         said = healthy(here.stand.scheduler(*flags, artifact_port=0))
-        holds_everything(said["members"][0]["clientURL"], said["restores"][-1])
+        assert_data_restored(said["members"][0]["clientURL"], said["restores"][-1])
 
 
 def _read_by_ctl(here: Cluster, stored: Path, snapshot: bytes) -> None:
@@ -98,7 +103,7 @@ def _read_by_ctl(here: Cluster, stored: Path, snapshot: bytes) -> None:
         (("restore", f"file://{stored}", "-prefix=key-7"), "put back: 1 deleted key,"),
     ):
         if words[0] == "restore":
-            call(url, "/v3/kv/deleterange", {"key": coded("key-7")})
+            call(url, "/v3/kv/deleterange", {"key": to_base64("key-7")})
         for given in ((), (wrong,)):
             error = here.ctl(*words, *given, status=1).splitlines()[-1]
             assert "is encrypted and needs a private key" in error

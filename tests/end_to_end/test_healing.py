@@ -20,7 +20,7 @@ import pytest
 
 from tests.end_to_end.clusters import Cluster, cluster, local_cluster
 from tests.end_to_end.json_api import call, keys
-from tests.end_to_end.reseeds import QUICK_TO_LOSE, lead, stopped
+from tests.end_to_end.reseeds import SHORT_AGENT_TIMEOUT, stopped, transfer_leadership
 from tests.end_to_end.schedulers import PROBES
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import lost_revisions
@@ -53,7 +53,7 @@ def heals_without(here: Cluster, *gone: str) -> None:
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("five")
-    with cluster_with_key(folder, *QUICK_TO_LOSE, size=5, spare=4) as made:
+    with cluster_with_key(folder, *SHORT_AGENT_TIMEOUT, size=5, spare=4) as made:
         yield made
 
 
@@ -79,7 +79,7 @@ def test_a_killed_member_restarts_in_place_unless_its_data_is_gone(tmp_path: Pat
         after = here.members()["etcd-2"]
         same = ("id", "hostname", "clientURL")
         assert [after[key] for key in same] == [before[key] for key in same]
-        lead(here, "etcd-3")  # a leader's sandbox is not listed
+        transfer_leadership(here, "etcd-3")  # a leader's sandbox is not listed
         until(lambda: here.healthy()["leader"] == "etcd-3", "the scheduler knows the leader")
         here.destroy("etcd-2")
         heals_without(here, "etcd-2")

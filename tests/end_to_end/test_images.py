@@ -13,9 +13,9 @@ from etcdmesos.local_mesos import process_tree
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.images import IMAGE, mesos_with_image
 from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.schedulers import healthy, on
+from tests.end_to_end.schedulers import healthy, stand_on_master
 from tests.end_to_end.stand import until
-from tests.end_to_end.test_power_cut import GANG, VOLUMES, move, reboot, rename
+from tests.end_to_end.test_power_cut import INITIAL_MEMBERS, VOLUMES, move, reboot, rename
 from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support import real_mesos
 
@@ -32,7 +32,7 @@ def mesos(roots, seen, tmp_path):
 
 @pytest.fixture
 def here(mesos, tmp_path):
-    with on(tmp_path, mesos.master.address) as made:
+    with stand_on_master(tmp_path, mesos.master.address) as made:
         yield made
 
 
@@ -55,12 +55,12 @@ def databases(here) -> dict[str, int]:
     """Return the inode of each member's database, and assert that all members run in the image."""
     found = {}
     for pid in process_tree.container_pids(set(), marks=(f"{here.folder}/mesos/",)):
-        for name in GANG:
+        for name in INITIAL_MEMBERS:
             process = Path(f"/proc/{pid}")
             if (database := process / f"cwd/data/{name}/member/snap/db").exists():
                 assert (process / "root/bin/sh").readlink().name == "busybox"
                 found[name] = database.stat().st_ino
-    assert set(found) == set(GANG)
+    assert set(found) == set(INITIAL_MEMBERS)
     return found
 
 
@@ -143,7 +143,7 @@ def test_a_rollout_moves_members_into_the_image(here):
     urls = [member["clientURL"] for member in before["members"]]
     with Writer(urls) as writer:
         scheduler.ctl("rollout", "start", "-wait")
-    assert sorted(databases(here)) == list(GANG)
+    assert sorted(databases(here)) == list(INITIAL_MEMBERS)
     assert lost_revisions([writer], urls[0]) == []
 
 
@@ -155,7 +155,7 @@ def test_status_names_an_image_that_does_not_exist(here):
 def test_status_names_the_flags_that_agents_lack(tmp_path):
     with (
         real_mesos.mesos(tmp_path, agents=1) as plain,
-        on(tmp_path, plain.master.address) as here,
+        stand_on_master(tmp_path, plain.master.address) as here,
     ):
         scheduler = here.scheduler(FLAG, "-cluster-size=1")
         until(lambda: "--image_providers=docker" in scheduler.stats()["why"], "the flag is named")

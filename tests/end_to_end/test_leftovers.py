@@ -12,8 +12,8 @@ from typing import Any
 
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
-from tests.end_to_end.reseeds import QUICK_RESEED, QUICK_TO_LOSE, reseeded, stopped
-from tests.end_to_end.schedulers import LASTING
+from tests.end_to_end.reseeds import QUICK_RESEED, SHORT_AGENT_TIMEOUT, stopped, wait_for_reseed
+from tests.end_to_end.schedulers import SLOW_POLL_SECONDS
 from tests.end_to_end.stand import get, running, until
 from tests.support.real_mesos import needed
 
@@ -43,13 +43,13 @@ def await_leftovers(here: Cluster, field: str) -> None:
     def known() -> bool:
         return sum(bool(member[field]) for member in here.stats()["leftovers"]) == len(AHEAD)
 
-    until(known, f"the former members have their {field}", LASTING)
+    until(known, f"the former members have their {field}", SLOW_POLL_SECONDS)
 
 
 def on_three_agents(folder: Path, *flags: str, **options: Any) -> AbstractContextManager[Cluster]:
     """Return a cluster whose new members must share agents with former members."""
     flags = (QUICK_RESEED, "-mesos-offer-refuse-seconds=1", *flags)
-    return cluster(folder, *flags, mesos=(*QUICK_TO_LOSE, "-agents=3"), **options)
+    return cluster(folder, *flags, mesos=(*SHORT_AGENT_TIMEOUT, "-agents=3"), **options)
 
 
 @contextmanager
@@ -79,7 +79,7 @@ def cut_power_until_reseeded(here: Cluster) -> None:
     with one_member_behind(here) as agents:
         for agent in agents:
             here.stand.inject("agent/gone", agent=agent)
-    reseeded(here)
+    wait_for_reseed(here)
     for agent in agents:
         here.stand.inject("agent/return", agent=agent)
 
@@ -128,7 +128,7 @@ def test_writes_are_recovered_after_a_partition(tmp_path: Path) -> None:
                 here.stand.inject("agent/lose", agent=agent)
                 os.kill(pid, signal.SIGSTOP)
         with stopped(*etcds):
-            reseeded(here)
+            wait_for_reseed(here)
         for agent in agents:
             here.stand.inject("agent/return", agent=agent)
         await_leftovers(here, "writes")

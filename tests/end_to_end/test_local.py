@@ -14,14 +14,14 @@ import pytest
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import (
     BIN,
-    BOTH,
+    BOTH_MESOS_KINDS,
     control,
     etcd_process,
     executor_process,
     get,
     local,
-    mesos_of,
     processes_below,
+    read_mesos_addresses,
     until,
 )
 from tests.support import real_mesos
@@ -36,14 +36,14 @@ def agents(address: str) -> dict[str, tuple[str, bool]]:
     return {one["agent"]: (one["state"], one["registered"]) for one in shown}
 
 
-@pytest.mark.parametrize("mesos", BOTH)
+@pytest.mark.parametrize("mesos", BOTH_MESOS_KINDS)
 def test_the_control_api_injects_and_repairs_agent_and_master_faults(
     tmp_path: Path, mesos: str
 ) -> None:
     """Each call returns the agent's new state, and all agents return after a master failover."""
     flags = ("-mesos-only", "-agents=2", "-agent-ping-timeout-seconds=1")
     with local(tmp_path, *flags, mesos=mesos) as daemon:
-        master, address = mesos_of(daemon)
+        master, address = read_mesos_addresses(daemon)
         assert agents(address) == {"agent1": ("up", True), "agent2": ("up", True)}
         for breaking, state, mending in (
             ("lose", "cut", "return"),
@@ -91,7 +91,7 @@ def test_a_member_restarts_from_its_volume_on_the_embedded_mesos(tmp_path: Path)
 def test_rescinding_offers_is_rejected_on_the_real_mesos(tmp_path: Path) -> None:
     """The error names -mesos=embedded, which supports it."""
     with local(tmp_path, "-mesos-only", "-agents=0", mesos="real") as daemon:
-        _, address = mesos_of(daemon)
+        _, address = read_mesos_addresses(daemon)
         status, said = control(address, "offers/rescind")
         assert (status, "-mesos=embedded" in said) == (400, True)
 
@@ -111,7 +111,7 @@ def test_an_admin_port_in_use_is_rejected_before_anything_starts(tmp_path: Path)
     assert not (tmp_path / "run").exists()
 
 
-@pytest.mark.parametrize("mesos", BOTH)
+@pytest.mark.parametrize("mesos", BOTH_MESOS_KINDS)
 def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str) -> None:
     """The master registers in ZooKeeper as in production, and again after a failover."""
     flags = (
@@ -119,7 +119,7 @@ def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str)
         f"-zk={shared(1).url(f'/local-{mesos}')}",
     )
     with local(tmp_path, *flags, mesos=mesos) as daemon:
-        _, address = mesos_of(daemon)
+        _, address = read_mesos_addresses(daemon)
         admin = daemon.wait_for("dashboard: http://").split("/")[0]
         subscribed = "subscribed: "
         before = get(admin, "/events")[1].count(subscribed)

@@ -17,7 +17,7 @@ from kazoo.client import KazooClient
 
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.schedulers import OF_SESSION, Scheduler, Stand, healthy, names, stand
+from tests.end_to_end.schedulers import SESSION_FLAG, Scheduler, Stand, healthy, names, stand
 from tests.end_to_end.stand import until
 from tests.support.real_zookeeper import ZooKeeperServers, zookeeper
 
@@ -102,7 +102,7 @@ def test_an_outdated_record_kills_no_member_and_can_be_rebuilt(tmp_path: Path) -
 
 
 def in_zookeeper(here: Stand, url: str, *flags: str) -> Scheduler:
-    return here.scheduler(f"-zk-framework-persist={url}", OF_SESSION, *flags, artifact_port=0)
+    return here.scheduler(f"-zk-framework-persist={url}", SESSION_FLAG, *flags, artifact_port=0)
 
 
 def test_a_removed_framework_blocks_a_new_cluster_until_it_is_forgotten(tmp_path: Path) -> None:

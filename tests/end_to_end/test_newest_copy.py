@@ -10,7 +10,13 @@ from urllib.request import urlopen
 
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.reseeds import QUICK_RESEED, Gate, lead, reseeded, stopped
+from tests.end_to_end.reseeds import (
+    QUICK_RESEED,
+    EtcdStartGate,
+    stopped,
+    transfer_leadership,
+    wait_for_reseed,
+)
 from tests.end_to_end.schedulers import healthy
 from tests.end_to_end.stand import until
 
@@ -30,16 +36,16 @@ def test_a_backup_that_is_newer_than_the_survivor_is_used(tmp_path: Path) -> Non
     """The survivor was down while the orders were written and backed up, without a change log."""
     flags = (f"-backup-url=file://{tmp_path}/backups", "-change-log-interval=0")
     with cluster(tmp_path, QUICK_RESEED, *flags) as here:
-        lead(here, "etcd-1")
+        transfer_leadership(here, "etcd-1")
         until(lambda: here.stats()["backups"]["count"], "the first backup")
-        gate = Gate(here.sandbox("etcd-3"))
+        gate = EtcdStartGate(here.sandbox("etcd-3"))
         here.kill_etcds("etcd-3")
         write_orders(here.urls["etcd-1"])
         until(lambda: here.about("member_silent") == ["etcd-3"], "etcd-3 is missed")
         backup = here.ctl("backup", "now", "-wait").splitlines()[-1].split()[0]
         here.destroy("etcd-1", "etcd-2")
         until(lambda: gate.let_one_through() or here.stats()["reseeds"], "the reseed")
-        assert reseeded(here)["backup"] == backup
+        assert wait_for_reseed(here)["backup"] == backup
         assert orders_in(here) == ORDERS
 
 
@@ -47,7 +53,7 @@ def test_a_restarted_seed_keeps_the_writes_that_it_accepted(tmp_path: Path) -> N
     """Clients write to the seed while the scheduler is suspended.  Then its executor is killed."""
     with cluster(tmp_path, QUICK_RESEED) as here:
         sandbox = here.sandbox("etcd-3")
-        gate = Gate(sandbox, copies=False)
+        gate = EtcdStartGate(sandbox, copies=False)
         here.destroy("etcd-1", "etcd-2")
         until(lambda: list(sandbox.glob("aside/etcd-3-*")), "the seed is being restored", 0.02)
         with stopped(here.scheduler.daemon.process.pid):
@@ -55,7 +61,7 @@ def test_a_restarted_seed_keeps_the_writes_that_it_accepted(tmp_path: Path) -> N
             until(lambda: _takes_writes(here.urls["etcd-3"]), "the seed serves")
             write_orders(here.urls["etcd-3"])
             here.kill_executors("etcd-3")
-        assert reseeded(here)["generation"] == 2
+        assert wait_for_reseed(here)["generation"] == 2
         assert orders_in(here) == ORDERS
 
 

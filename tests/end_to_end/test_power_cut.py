@@ -17,7 +17,7 @@ from kazoo.client import KazooClient
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.local_mesos.apache import ApacheMesos
-from tests.end_to_end.schedulers import Stand, healthy, on
+from tests.end_to_end.schedulers import Stand, healthy, stand_on_master
 from tests.end_to_end.stand import executor_process, get, until
 from tests.end_to_end.writer import Writer, lost_revisions
 from tests.support.real_mesos import mesos, needed
@@ -26,8 +26,8 @@ from tests.support.waiting import LIMIT
 
 pytestmark = needed
 
-GANG = ("etcd-1", "etcd-2", "etcd-3")
-REMEMBERS = {"registry": "replicated_log"}
+INITIAL_MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
+PERSISTENT_REGISTRY = {"registry": "replicated_log"}
 """Master flags that keep the agent registry across restarts, as in production."""
 
 
@@ -41,7 +41,7 @@ where_the_data_is = pytest.mark.parametrize(
 def power_cut(real: ApacheMesos, here: Stand) -> None:
     """Send SIGKILL to all executors and agents, the master and the scheduler at the same time."""
     daemons = [daemon.process for daemon in (real.master, *real.agents)]
-    pids = [executor_process(here.folder, name) for name in GANG]
+    pids = [executor_process(here.folder, name) for name in INITIAL_MEMBERS]
     pids += [process.pid for process in daemons if process is not None]
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
@@ -98,8 +98,8 @@ def test_a_power_cut_loses_no_member_and_no_acknowledged_write(
     tmp_path: Path, meanwhile: Callable[[ApacheMesos], None], flags: tuple[str, ...]
 ) -> None:
     with (
-        mesos(tmp_path, master=REMEMBERS) as real,
-        on(tmp_path, real.master.address) as here,
+        mesos(tmp_path, master=PERSISTENT_REGISTRY) as real,
+        stand_on_master(tmp_path, real.master.address) as here,
     ):
         before = healthy(here.scheduler(*flags))
         with Writer([member["clientURL"] for member in before["members"]]) as writer:
@@ -126,7 +126,7 @@ def test_a_member_whose_agent_never_returns_is_replaced(
     tmp_path: Path, flags: tuple[str, ...]
 ) -> None:
     """The other members serve in the meantime."""
-    with mesos(tmp_path, agents=4) as real, on(tmp_path, real.master.address) as here:
+    with mesos(tmp_path, agents=4) as real, stand_on_master(tmp_path, real.master.address) as here:
         before = healthy(here.scheduler(*flags))
         hosts = {member["name"]: member["hostname"] for member in before["members"]}
         with Writer([member["clientURL"] for member in before["members"]]) as writer:
@@ -158,8 +158,8 @@ def test_first_writes_survive_although_the_start_was_never_recorded(tmp_path: Pa
     with (
         zookeeper(1, tmp_path / "zk") as servers,
         line(servers) as between,
-        mesos(tmp_path, master=REMEMBERS) as real,
-        on(tmp_path, real.master.address) as here,
+        mesos(tmp_path, master=PERSISTENT_REGISTRY) as real,
+        stand_on_master(tmp_path, real.master.address) as here,
         closing(ZooKeeperSession(ZooKeeperUrl.parse(servers.url("/etcd")))) as store,
     ):
         here.scheduler(f"-zk-framework-persist={between.url('/etcd')}")

@@ -10,8 +10,13 @@ import pytest
 from etcdmesos.protocol.orders import CheckLog, Discard, encode
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.restores import WRITTEN, another, cluster_with_keys, logged
-from tests.end_to_end.schedulers import healthy, names, on, stand
+from tests.end_to_end.restores import (
+    WRITTEN,
+    cluster_with_keys,
+    last_logged_revision,
+    other_framework_flags,
+)
+from tests.end_to_end.schedulers import healthy, names, stand, stand_on_master
 from tests.end_to_end.stand import until
 from tests.end_to_end.test_volumes import FLAGS, volumes
 from tests.executor.test_daemon import TASK, Daemon
@@ -55,13 +60,17 @@ def test_the_released_version_restores_a_backup_that_has_a_change_log(tmp_path: 
     with cluster_with_keys(tmp_path, size=1) as here:
         name = here.back_up()
         revision = put(here.stats()["members"][0]["clientURL"], "key-late", "in the log")
-        until(lambda: logged(here) >= revision, "the change log has the last write")
+        until(lambda: last_logged_revision(here) >= revision, "the change log has the last write")
         built = tmp_path / "built.db"
         here.ctl("backup", "fetch", f"-at={revision}", f"-to={built}")
         with_log = {**WRITTEN, "key-late": "in the log"}
         cases = ((name, WRITTEN), (f"file://{built}", with_log))
         for number, (source, expected) in enumerate(cases):
-            flags = (*here.flags, *another(tmp_path, number), f"-restore-from={source}")
+            flags = (
+                *here.flags,
+                *other_framework_flags(tmp_path, number),
+                f"-restore-from={source}",
+            )
             released = here.stand.scheduler(
                 *flags, artifact_port=0, executables=released_executables()
             )
@@ -84,7 +93,7 @@ def test_a_released_executor_ignores_an_unknown_command(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_a_released_cluster_is_moved_to_volumes(tmp_path: Path) -> None:
     """The operator replaces the members one by one, while the cluster serves."""
-    with mesos(tmp_path, agents=4) as real, on(tmp_path, real.master.address) as here:
+    with mesos(tmp_path, agents=4) as real, stand_on_master(tmp_path, real.master.address) as here:
         released = here.scheduler(executables=released_executables())
         healthy(released)
         old = names(released)

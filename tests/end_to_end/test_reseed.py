@@ -17,15 +17,15 @@ from tests.end_to_end.commands import ctl
 from tests.end_to_end.json_api import call, keys, put
 from tests.end_to_end.reseeds import (
     QUICK_RESEED,
-    QUICK_TO_LOSE,
+    SHORT_AGENT_TIMEOUT,
     TIMEOUT,
+    check_reseed_guarantees,
     highest_acknowledged,
-    kept_what_it_promised,
     reseed_stage,
-    reseeded,
     stopped,
+    wait_for_reseed,
 )
-from tests.end_to_end.schedulers import listed, seen
+from tests.end_to_end.schedulers import listed_voters, poll_without_pause
 from tests.end_to_end.stand import get, processes_below, running, until
 from tests.end_to_end.writer import lost_revisions
 from tests.support.waiting import LIMIT
@@ -47,11 +47,11 @@ def test_losing_two_of_three_members_reseeds_from_the_survivor(
         )
         with here.writing():
             here.destroy("etcd-1", "etcd-2")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert (told["member"], told["proven"], told["by_operator"]) == ("etcd-3", True, False)
         # Only newer tools can raise revisions.
         assert told["bump"] >= 10**9 if version != "3.4.23" else told["bump"] == 0
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
         after = here.stats()
         assert after["cluster_id"] != before["cluster_id"]
         assert after["cluster_reseeds"] == 1
@@ -70,14 +70,14 @@ def test_losing_four_of_five_members_reseeds_and_regrows_to_five(
         gone = ["etcd-1", "etcd-2", "etcd-4", "etcd-5"]
         with here.writing():
             here.destroy(*gone)
-            told = reseeded(here)
+            told = wait_for_reseed(here)
             assert (told["member"], told["proven"]) == ("etcd-3", True)
             said = here.healthy()
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
         assert said["cluster_reseeds"] == 1
         assert len(said["members"]) == 5
         assert not set(gone) & set(here.members())
-        assert listed(here.stand, here.scheduler) == sorted(here.members())
+        assert listed_voters(here.stand, here.scheduler) == sorted(here.members())
 
 
 @pytest.mark.long
@@ -90,9 +90,9 @@ def test_a_survivor_that_was_restarted_without_quorum_is_measured_on_a_copy(tmp_
             first = here.etcd("etcd-3")
             here.kill_etcds("etcd-3")
             until(lambda: here.restarted("etcd-3", first), "restarted in place")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert told["member"] == "etcd-3"
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
 
 
 @pytest.mark.long
@@ -106,13 +106,13 @@ def test_a_full_survivor_becomes_the_seed(tmp_path: Path) -> None:
             fill(here.urls["etcd-3"])
         until(lambda: any(f["name"] == "nospace" for f in here.stats()["findings"]), "it is found")
         here.destroy("etcd-1", "etcd-2")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         url = here.members()["etcd-3"]["clientURL"]
         with pytest.raises(OSError, match="space exceeded"):
             put(url, "more", "than there is")
         until(lambda: "NOSPACE" in get(here.scheduler.admin, "/healthz")[1], "it is said")
         make_room(url)
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
 
 
 def fill(client_url: str) -> None:
@@ -145,17 +145,17 @@ def test_an_older_survivor_becomes_the_seed_only_if_the_operator_names_it(tmp_pa
                 until(lambda: "etcd-4 has revision" in here.stats()["why"], "the gate refuses")
         assert here.stats()["cluster_reseeds"] == 0
         here.ctl("reseed", "-member=etcd-5", "-yes")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert told["member"] == "etcd-5"
         assert "etcd-4 could not be copied" in here.ctl("events")
-        assert kept_what_it_promised(here, told)
+        assert check_reseed_guarantees(here, told)
         assert told["highest_revision"] > told["revision"]
         until(lambda: "etcd-4" not in here.members(), "etcd-4 is of the past")
 
 
 def test_a_reseed_is_cancelled_if_the_majority_returns_before_seeding(tmp_path: Path) -> None:
     """The holds are released, and the same members serve the same cluster again."""
-    with cluster(tmp_path, QUICK_RESEED, size=5, mesos=QUICK_TO_LOSE) as here:
+    with cluster(tmp_path, QUICK_RESEED, size=5, mesos=SHORT_AGENT_TIMEOUT) as here:
         before, lost = here.members(), ["etcd-1", "etcd-2", "etcd-3"]
         agents = [before[name]["hostname"] for name in lost]
         away = [here.etcd(name) for name in lost]
@@ -171,7 +171,9 @@ def test_a_reseed_is_cancelled_if_the_majority_returns_before_seeding(tmp_path: 
                     assert reseed_stage(here) == "holding"
                 for agent in agents:
                     here.stand.inject("agent/return", agent=agent)
-                seen(lambda: reseed_stage(here) in ("releasing", ""), "the hold is released")
+                poll_without_pause(
+                    lambda: reseed_stage(here) in ("releasing", ""), "the hold is released"
+                )
         here.healthy()
         assert here.stats()["cluster_reseeds"] == 0
         kept = [(m["name"], m["id"], m["task"]) for m in here.members().values()]
@@ -185,7 +187,7 @@ def test_an_unreachable_majority_that_returns_after_a_reseed_is_stopped(tmp_path
 
     No later write to the old members reaches the new cluster.
     """
-    with cluster(tmp_path, QUICK_RESEED, mesos=QUICK_TO_LOSE) as here:
+    with cluster(tmp_path, QUICK_RESEED, mesos=SHORT_AGENT_TIMEOUT) as here:
         hosts = {name: here.members()[name]["hostname"] for name in ("etcd-1", "etcd-2")}
         etcds = [here.etcd(name) for name in hosts]
         with here.writing() as writer:
@@ -195,7 +197,7 @@ def test_an_unreachable_majority_that_returns_after_a_reseed_is_stopped(tmp_path
                 here.stand.inject("agent/lose", agent=hosts["etcd-1"])
                 here.stand.inject("agent/pause", agent=hosts["etcd-2"])
                 writer.stop()
-                told = reseeded(here)
+                told = wait_for_reseed(here)
                 assert time.monotonic() - began >= TIMEOUT
                 assert not told["proven"]
                 assert "A second cluster may have served" in told["text"]
@@ -205,7 +207,7 @@ def test_an_unreachable_majority_that_returns_after_a_reseed_is_stopped(tmp_path
                 until(lambda: not any(map(running, etcds)), "the old members are stopped")
         assert not set(hosts) & set(here.members())
         here.writers.remove(at_the_old_one)
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
         url = here.members()["etcd-3"]["clientURL"]
         assert keys(url, at_the_old_one.prefix) == {}
 

@@ -17,13 +17,13 @@ import pytest
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.reseeds import (
     QUICK_RESEED,
-    Gate,
-    kept_what_it_promised,
-    lead,
+    EtcdStartGate,
+    check_reseed_guarantees,
     reseed_stage,
-    reseeded,
     status,
     stopped,
+    transfer_leadership,
+    wait_for_reseed,
 )
 from tests.end_to_end.stand import on_each_etcd, until
 
@@ -35,7 +35,7 @@ def test_a_reseed_completes_despite_a_scheduler_kill_at_every_step(
 ) -> None:
     """Each scheduler resumes at the same step, so there is only one reseed."""
     with cluster(tmp_path, QUICK_RESEED, version=version) as here:
-        gate = Gate(here.sandbox("etcd-3"))
+        gate = EtcdStartGate(here.sandbox("etcd-3"))
         with stopped(here.executor("etcd-3")):
             with here.writing():
                 here.destroy("etcd-1", "etcd-2")
@@ -47,12 +47,12 @@ def test_a_reseed_completes_despite_a_scheduler_kill_at_every_step(
         gate.let_one_through()
         killed_while(here, "seeding")
         gate.let_one_through()
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         here.restart_scheduler()
-        assert reseeded(here) == told
+        assert wait_for_reseed(here) == told
         assert len(here.stats()["reseeds"]) == 1
         assert told["member"] == "etcd-3"
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
 
 
 def killed_while(here: Cluster, stage: str) -> None:
@@ -98,7 +98,7 @@ def test_quorum_loss_during_a_member_removal_is_reseeded(tmp_path: Path) -> None
     The survivor alone is not a quorum in either configuration.
     """
     with cluster(tmp_path, QUICK_RESEED) as here:
-        lead(here, "etcd-3")
+        transfer_leadership(here, "etcd-3")
         with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
             writes = HeldWrites(here, lock)
             here.destroy("etcd-1")
@@ -109,9 +109,9 @@ def test_quorum_loss_during_a_member_removal_is_reseeded(tmp_path: Path) -> None
                     writes.let_one_through()
                     if removing(here.stand.record()):
                         here.destroy("etcd-2")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert (told["member"], told["proven"]) == ("etcd-3", True)
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
 
 
 def removing(record: Mapping[str, Any]) -> bool:
@@ -128,7 +128,7 @@ def test_quorum_loss_while_a_learner_joins_reseeds_from_the_voter(
     It is held like the other members, but does not become the seed.
     """
     with cluster(tmp_path, QUICK_RESEED, version=version) as here:
-        lead(here, "etcd-3")
+        transfer_leadership(here, "etcd-3")
         with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
             writes = HeldWrites(here, lock)
             here.destroy("etcd-1")
@@ -139,10 +139,10 @@ def test_quorum_loss_while_a_learner_joins_reseeds_from_the_voter(
                 name, url = learner(here)
                 until(lambda: learns(url), "it learns", 0.05)
                 here.destroy("etcd-2")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert told["member"] == "etcd-3"
         assert name not in here.members()
-        kept_what_it_promised(here, told)
+        check_reseed_guarantees(here, told)
 
 
 def learner(here: Cluster) -> tuple[str, str]:

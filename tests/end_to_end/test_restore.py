@@ -15,8 +15,13 @@ import pytest
 
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.clusters import Cluster
-from tests.end_to_end.restores import another, cluster_with_keys, holds_everything, restored
-from tests.end_to_end.schedulers import OLD, healthy, listed, seen
+from tests.end_to_end.restores import (
+    assert_data_restored,
+    cluster_with_keys,
+    other_framework_flags,
+    wait_for_restore,
+)
+from tests.end_to_end.schedulers import OLD, healthy, listed_voters, poll_without_pause
 from tests.end_to_end.stand import get, until
 
 BUMP = 1_000_000_000
@@ -49,7 +54,7 @@ def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
         assert "restoring from latest: see" in said
         assert "restoring a backup, step " in said
         assert f"restored from {name}" in said.splitlines()[-1]
-        told = restored(here, before)
+        told = wait_for_restore(here, before)
         assert (told["source"], told["bump"], told["by_operator"]) == (name, 0, True)
         assert told["past"] == []  # the former members left no data
         assert f"restored from {name}" in here.ctl("events")
@@ -88,12 +93,12 @@ def test_a_damaged_newest_backup_is_reported_and_skipped_only_on_request(tmp_pat
         assert "to restore an older one, name it" in said["why"]
         here.ctl("restore", "-older=true")
         for stage in ("fetching", "seeding"):
-            seen(partial(has_reached, here, stage), stage)
+            poll_without_pause(partial(has_reached, here, stage), stage)
             here.restart_scheduler()
-        told = restored(here, before)
+        told = wait_for_restore(here, before)
         assert told["source"] == good
         assert told["bump"] >= BUMP
-        assert listed(here.stand, here.scheduler) == [told["member"]]
+        assert listed_voters(here.stand, here.scheduler) == [told["member"]]
 
 
 def has_reached(here: Cluster, stage: str) -> bool:
@@ -117,11 +122,15 @@ def test_a_new_cluster_starts_from_a_backup_snapshot_or_data_directory(tmp_path:
         here.back_up()
         saved = saved_from(here, tmp_path)
         for number, source in enumerate((newest(here), *(f"file://{path}" for path in saved)), 2):
-            flags = (*here.flags, *another(tmp_path, number), f"-restore-from={source}")
+            flags = (
+                *here.flags,
+                *other_framework_flags(tmp_path, number),
+                f"-restore-from={source}",
+            )
             scheduler = here.stand.scheduler(*flags, artifact_port=0)
             said = healthy(scheduler)
             told = said["restores"][-1]
-            holds_everything(said["members"][0]["clientURL"], told)
+            assert_data_restored(said["members"][0]["clientURL"], told)
             assert told["source"].removeprefix("file://") in (*map(str, saved), newest(here))
             scheduler.kill()
         again = here.stand.scheduler(*flags, artifact_port=0)
@@ -131,7 +140,7 @@ def test_a_new_cluster_starts_from_a_backup_snapshot_or_data_directory(tmp_path:
         damage(saved[0])
         bad = here.stand.scheduler(
             *here.flags,
-            *another(tmp_path, 9),
+            *other_framework_flags(tmp_path, 9),
             f"-restore-from=file://{saved[0]}",
             artifact_port=0,
         )
@@ -160,4 +169,4 @@ def test_restore_policy_auto_restores_a_lost_cluster(tmp_path: Path) -> None:
         before = here.stats()
         here.destroy(*here.members())
         until(lambda: here.stats()["restores"], "restored")
-        assert restored(here, before)["source"] == name
+        assert wait_for_restore(here, before)["source"] == name

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from tests.end_to_end.clusters import Cluster
-from tests.end_to_end.json_api import call, coded, keys, put
+from tests.end_to_end.json_api import call, keys, put, to_base64
 from tests.end_to_end.restores import LEASE, WRITTEN, cluster_with_keys
 from tests.end_to_end.stand import until
 
@@ -64,7 +64,7 @@ def restore_one_key(here: Cluster, url: str) -> None:
 
 def restore_a_lock(here: Cluster, url: str) -> None:
     words = ("restore", "-prefix=key-", "-without-backup")
-    call(url, "/v3/kv/put", {"key": coded("key-0"), "value": coded("held"), "lease": LEASE})
+    call(url, "/v3/kv/put", {"key": to_base64("key-0"), "value": to_base64("held"), "lease": LEASE})
     assert "have a lease: 1\n  key-0" in here.ctl(*words)
     assert keys(url, "key-0") == {"key-0": "held"}
     here.ctl(*words, "-overwrite-leased")

@@ -11,7 +11,14 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.stores.history import FileHistory
-from tests.end_to_end.schedulers import caught, healthy, listed, names, seen, stand
+from tests.end_to_end.schedulers import (
+    catch_replacement_at,
+    healthy,
+    listed_voters,
+    names,
+    poll_without_pause,
+    stand,
+)
 from tests.end_to_end.stand import get, processes_below, until
 
 Record = Mapping[str, Any]
@@ -25,10 +32,12 @@ def test_kills_during_and_after_bootstrap_keep_the_framework_and_members(tmp_pat
     """
     with stand(tmp_path) as here:
         first = here.scheduler()
-        seen(lambda: bool(here.record()["members"]), "the gang is on record")
+        poll_without_pause(lambda: bool(here.record()["members"]), "the gang is on record")
         first.kill()
         second = here.scheduler()
-        seen(lambda: any(m["step"] == "joining" for m in here.record()["members"]), "a task runs")
+        poll_without_pause(
+            lambda: any(m["step"] == "joining" for m in here.record()["members"]), "a task runs"
+        )
         second.kill()
         before = here.record()
         third = here.scheduler()
@@ -90,7 +99,7 @@ def test_a_replacement_completes_after_a_kill_at_any_step(tmp_path: Path) -> Non
                 lost, *stay = names(scheduler)
                 pids, number = here.etcds(*stay), here.record()["next_member"]
                 here.end_member(lost)
-                if caught(here, lost, reached):
+                if catch_replacement_at(here, lost, reached):
                     break
                 healthy(scheduler)
             else:
@@ -101,7 +110,7 @@ def test_a_replacement_completes_after_a_kill_at_any_step(tmp_path: Path) -> Non
             healthy(scheduler)
             assert here.etcds(*stay) == pids, step
             new = f"etcd-{here.record()['next_member'] - 1}"
-            assert listed(here, scheduler) == sorted([*stay, new]), step
+            assert listed_voters(here, scheduler) == sorted([*stay, new]), step
             # A member that was added but not launched loses its offer when the scheduler dies.
             skipped = here.record()["next_member"] - 1 - number
             assert skipped == 0 or (skipped == 1 and step in ("adding", "launching")), step
@@ -120,7 +129,7 @@ def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Pa
         here.etcds("etcd-1", "etcd-2", "etcd-3")
         framework = here.record()["framework_id"]
         second = here.scheduler("-uninstall=mycluster")
-        seen(lambda: bool(here.record()["uninstalling"]), "the word is on record")
+        poll_without_pause(lambda: bool(here.record()["uninstalling"]), "the word is on record")
         second.kill()
         third = here.scheduler("-uninstall=mycluster")
         assert third.ended() == 0

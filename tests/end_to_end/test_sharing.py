@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.end_to_end.schedulers import Scheduler, Stand, healthy, names, on
+from tests.end_to_end.schedulers import Scheduler, Stand, healthy, names, stand_on_master
 from tests.end_to_end.stand import get, until
 from tests.local_mesos.embedded.scheduler import get_json, post_json
 from tests.support.free_ports import block_of_ports
@@ -39,7 +39,7 @@ def agents(folder: Path, *resources: str) -> Iterator[Stand]:
         slow = {"allocation_interval": "1secs"}
         with (
             mesos(folder / "run", agents=len(flags), master=slow, of_agent=flags) as real,
-            on(folder, real.master.address) as stand,
+            stand_on_master(folder, real.master.address) as stand,
         ):
             yield stand
 

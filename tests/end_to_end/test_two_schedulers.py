@@ -15,7 +15,15 @@ import pytest
 from etcdmesos.version import VERSION
 from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.commands import ctl
-from tests.end_to_end.schedulers import SESSION, Scheduler, Stand, healthy, listed, names, stand
+from tests.end_to_end.schedulers import (
+    SESSION,
+    Scheduler,
+    Stand,
+    healthy,
+    listed_voters,
+    names,
+    stand,
+)
 from tests.end_to_end.stand import get, until
 from tests.support.free_ports import free_port
 from tests.support.real_zookeeper import Line, line, shared, zookeeper
@@ -87,7 +95,7 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
             here.end_member(gang[0])
             until(lambda: gang[0] not in names(cut) and names(cut), "it is removed")
             healthy(cut)
-            before = listed(here, cut)
+            before = listed_voters(here, cut)
             paused.signal(signal.SIGCONT)
             assert paused.ended() == 1
 
@@ -95,7 +103,7 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
             waits(last, cut)
             takes_over(last, between.freeze)
             assert cut.ended() == 1
-        assert listed(here, last) == before == sorted(names(last))
+        assert listed_voters(here, last) == before == sorted(names(last))
         told = json.loads(get(last.admin, "/v1/events")[1])["events"]
         assert len({event["id"].partition("-")[0] for event in told}) == 4, "by each that led"
         assert [event["time"] for event in told] == sorted(event["time"] for event in told)
@@ -157,7 +165,7 @@ def test_a_dead_member_is_replaced_only_after_zookeeper_returns(tmp_path: Path) 
         until(lambda: lost not in names(scheduler) and names(scheduler), "it is removed")
         healthy(scheduler)
         assert here.etcds(*stay) == pids
-        assert len(listed(here, scheduler)) == 3
+        assert len(listed_voters(here, scheduler)) == 3
     assert_alerts(Job.unchanging(without_zookeeper, minutes=3), pages="EtcdNobodyActs")
 
 

@@ -10,7 +10,7 @@ import pytest
 from etcdmesos.etcd.errors import is_access_denied
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
-from tests.end_to_end.schedulers import LASTING, PROBES
+from tests.end_to_end.schedulers import PROBES, SLOW_POLL_SECONDS
 from tests.end_to_end.stand import destroy, get, on_each_etcd, until
 from tests.end_to_end.writer import lost_revisions
 from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster, etcdctl
@@ -40,7 +40,7 @@ def stays_healthy(here: Cluster) -> None:
         now = here.stats()
         return now["phase"] == "healthy" and now["phase_seconds"] > QUIET
 
-    until(quiet, "it stays healthy", LASTING)
+    until(quiet, "it stays healthy", SLOW_POLL_SECONDS)
     now = here.stats()
     assert (now["cluster_livelocks"], now["cluster_reseeds"]) == (0, 0)
 

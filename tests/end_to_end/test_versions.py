@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.schedulers import VERSION, healthy, listed, names, stand
+from tests.end_to_end.schedulers import VERSION, healthy, listed_voters, names, stand
 from tests.end_to_end.stand import executor_process, until
 from tests.support.real_etcd import binary
 
@@ -35,7 +35,7 @@ def test_no_member_is_launched_with_an_etcd_that_is_too_old(tmp_path: Path) -> N
         here.end_member("etcd-2")
         until(lambda: names(second) == ["etcd-1", "etcd-3"], "the dead one is removed")
         until(lambda: "waiting_for_other_etcd" in second.reasons(), "it says so")
-        assert listed(here, second) == ["etcd-1", "etcd-3"]
+        assert listed_voters(here, second) == ["etcd-1", "etcd-3"]
         assert second.stats()["launched_servers"] == 0
         assert any(SAYS in line for line in second.daemon.drain())
         for name in ("etcd-1", "etcd-3"):

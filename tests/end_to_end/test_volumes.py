@@ -14,7 +14,7 @@ import pytest
 
 from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.operators import drain, post
-from tests.end_to_end.schedulers import Stand, healthy, names, on
+from tests.end_to_end.schedulers import Stand, healthy, names, stand_on_master
 from tests.end_to_end.stand import executor_process, get, until
 from tests.support.fetching import PROJECT
 from tests.support.free_ports import block_of_ports
@@ -45,7 +45,7 @@ def test_a_cluster_moves_to_volumes_and_leaves_none_behind(tmp_path: Path) -> No
     A replacement or an uninstall destroys the volume, but does not wait for an agent that is marked
     gone.
     """
-    with mesos(tmp_path, agents=4) as real, on(tmp_path, real.master.address) as here:
+    with mesos(tmp_path, agents=4) as real, stand_on_master(tmp_path, real.master.address) as here:
         first = here.scheduler()
         healthy(first)
         assert volumes(here) == {}
@@ -87,7 +87,7 @@ def test_the_documented_cleanup_frees_only_unused_volumes(tmp_path: Path) -> Non
 
     That member has first lost its task and the record, and has restarted from the volume.
     """
-    with mesos(tmp_path, agents=1) as real, on(tmp_path, real.master.address) as here:
+    with mesos(tmp_path, agents=1) as real, stand_on_master(tmp_path, real.master.address) as here:
         scheduler = here.scheduler(*FLAGS, "-cluster-size=1")
         before = healthy(scheduler)
         scheduler.kill()
@@ -175,7 +175,7 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
         agent = {"resources": json.dumps(offered)}
         with (
             mesos(tmp_path, agents=1, agent=agent) as real,
-            on(tmp_path, real.master.address) as here,
+            stand_on_master(tmp_path, real.master.address) as here,
         ):
             flags = (*FLAGS, f"-volume-type={kind}", "-cluster-size=1")
             scheduler = here.scheduler(*flags)

@@ -14,7 +14,7 @@ from kazoo.exceptions import NoAuthError
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from tests.end_to_end.clusters import local_cluster
-from tests.end_to_end.schedulers import OF_SESSION
+from tests.end_to_end.schedulers import SESSION_FLAG
 from tests.end_to_end.stand import Daemon, etcd_process, get, local, stats, until
 from tests.support import real_zookeeper
 from tests.support.free_ports import free_port
@@ -40,7 +40,7 @@ def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> Non
             f"-admin-port={admin}",
             f"-artifact-port={artifacts}",
             f"-etcd-bin={binary('3.5.30')}",
-            OF_SESSION,
+            SESSION_FLAG,
             "-address=127.0.0.1",
         ]
         session = ZooKeeperSession(ZooKeeperUrl.parse(servers.url("/mesos")))

@@ -6,7 +6,7 @@ from etcdmesos.protocol.orders import Backup, BackupKept, CancelBackup, Kept, Me
 from tests.executor.world import TASK, World
 
 NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
-WAY = UploadTarget(
+UPLOAD_TARGET = UploadTarget(
     means=Means.PUT,
     parts=("http://127.0.0.1:1/planted",),
     part_bytes=100,
@@ -15,7 +15,9 @@ WAY = UploadTarget(
 
 
 def backup(name: str = NAME, *, epoch: int = 4) -> Backup:
-    return Backup(task_id=TASK, epoch=epoch, name=name, way=WAY, seconds=60.0, idle_seconds=5.0)
+    return Backup(
+        task_id=TASK, epoch=epoch, name=name, way=UPLOAD_TARGET, seconds=60.0, idle_seconds=5.0
+    )
 
 
 def backup_kept(world: World, path: str = "") -> BackupKept:
@@ -26,7 +28,7 @@ def backup_kept(world: World, path: str = "") -> BackupKept:
         task_id=TASK,
         epoch=4,
         name=NAME,
-        way=WAY,
+        way=UPLOAD_TARGET,
         seconds=60.0,
         idle_seconds=5.0,
         kept=Kept(path=path or saved.path, sha256=saved.sha256, revision=saved.revision, term=2),

@@ -50,7 +50,7 @@ MAY_FAIL = (
     StartEtcd,
     WriteExtended,
 )
-NEVER_SERVED_TWICE = 5
+MAX_CRASHES = 5
 """The limit on etcd's crashes and failed starts in one sequence."""
 
 
@@ -145,13 +145,13 @@ class AnyOrders(RuleBasedStateMachine):
         command = data.draw(st.sampled_from(commands), label="command")
         if isinstance(command, StartEtcd):
             self.crashes += 1
-            if self.crashes > NEVER_SERVED_TWICE:
+            if self.crashes > MAX_CRASHES:
                 return
         if isinstance(command, RestoreSeed) and data.draw(st.booleans(), label="set aside"):
             world.sandbox.set_aside(command)
         world.fail(command)
 
-    @precondition(lambda self: self.world.etcd_run and self.crashes < NEVER_SERVED_TWICE)
+    @precondition(lambda self: self.world.etcd_run and self.crashes < MAX_CRASHES)
     @rule(status=st.sampled_from([0, 1, -9]))
     def etcd_exits(self, status: int) -> None:
         """Let etcd exit, as after a crash or a signal."""

@@ -42,7 +42,7 @@ from etcdmesos.protocol.orders import (
 )
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.triggers import event_name
-from tests.executor.backups import NAME, WAY, backup
+from tests.executor.backups import NAME, UPLOAD_TARGET, backup
 from tests.executor.reseeds import (
     TOOL,
     discard,
@@ -178,7 +178,7 @@ WORK: tuple[Command, ...] = (
     WriteExtended(order=extend(), snapshot=SAVED, path="p"),
     CancelWork(),
     SendMessage(data=b"{}"),
-    SendBackup(name=NAME, client_url="u", way=WAY, seconds=1.0, idle_seconds=1.0),
+    SendBackup(name=NAME, client_url="u", way=UPLOAD_TARGET, seconds=1.0, idle_seconds=1.0),
     StopBackup(name=NAME),
     SearchLog(data_directory="d"),
 )

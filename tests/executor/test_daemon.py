@@ -31,14 +31,14 @@ pytestmark = pytest.mark.real
 TASK = "etcd-1-1"
 
 
-OURS = (sys.executable, "-m", "etcdmesos.cli.executor")
+EXECUTOR_COMMAND = (sys.executable, "-m", "etcdmesos.cli.executor")
 
 
 class Daemon:
     """One executor, its agent and its sandbox."""
 
     def __init__(
-        self, folder: Path, version: str = VERSIONS[-1], program: tuple[str, ...] = OURS
+        self, folder: Path, version: str = VERSIONS[-1], program: tuple[str, ...] = EXECUTOR_COMMAND
     ) -> None:
         self.program = program
         self.sandbox = folder
@@ -99,7 +99,7 @@ class Daemon:
 
     def running(self) -> int:
         """Wait for a healthy TASK_RUNNING, and return etcd's process ID."""
-        return int(said(self.agent.next_update(state="TASK_RUNNING", healthy=True))["pid"])
+        return int(status_data(self.agent.next_update(state="TASK_RUNNING", healthy=True))["pid"])
 
     def put(self, key: str) -> None:
         Gateway(self.spec.client_url, PATIENCE).call(
@@ -128,12 +128,12 @@ class Daemon:
                 print(f"{name} ends with:", *tail, sep="\n")
 
 
-def said(status: dict[str, Any]) -> dict[str, str]:
+def status_data(status: dict[str, Any]) -> dict[str, str]:
     data: dict[str, str] = json.loads(base64.b64decode(status["data"]))
     return data
 
 
-def gone(pid: int) -> bool:
+def process_exited(pid: int) -> bool:
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
@@ -173,16 +173,16 @@ def test_the_executor_reports_starting_running_and_killed_then_exits(
     daemon.agent.launch(TASK, daemon.spec.to_json())
     starting = daemon.agent.next_update()
     assert starting["state"] == "TASK_STARTING"
-    assert said(starting) == {"etcd_version": version, "sandbox": str(daemon.sandbox)}
+    assert status_data(starting) == {"etcd_version": version, "sandbox": str(daemon.sandbox)}
     running = daemon.agent.next_update()
     assert (running["state"], running["healthy"]) == ("TASK_RUNNING", True)
-    data = said(running)
+    data = status_data(running)
     status = Gateway(daemon.spec.client_url, PATIENCE).status()
     assert (data["member_id"], data["cluster_id"]) == (status.member_id, status.cluster_id)
     daemon.agent.kill(TASK)
     killed = daemon.agent.next_update()
     assert (killed["state"], killed["source"]) == ("TASK_KILLED", "SOURCE_EXECUTOR")
-    assert gone(int(data["pid"]))
+    assert process_exited(int(data["pid"]))
     assert daemon.exit_status() == 0
 
 
@@ -206,7 +206,7 @@ def test_etcd_dies_with_its_executor(daemon: Daemon) -> None:
     assert daemon.process is not None
     assert os.getpgid(pid) == daemon.process.pid, "an agent kills the group"
     daemon.process.kill()
-    until(lambda: gone(pid), "etcd is gone")
+    until(lambda: process_exited(pid), "etcd is gone")
 
 
 def test_a_stopped_etcd_is_killed_after_the_grace_period(daemon: Daemon) -> None:
@@ -216,7 +216,7 @@ def test_a_stopped_etcd_is_killed_after_the_grace_period(daemon: Daemon) -> None
     daemon.agent.kill(TASK, grace_seconds=0.5)
     killed = daemon.agent.next_update(state="TASK_KILLED")
     assert "killed by signal 9" in killed["message"]
-    assert gone(pid)
+    assert process_exited(pid)
     assert daemon.exit_status() == 0
 
 
@@ -225,7 +225,7 @@ def test_sigterm_stops_etcd_reports_killed_and_exits_with_0(daemon: Daemon) -> N
     assert daemon.process is not None
     daemon.process.terminate()
     assert "SIGTERM" in daemon.agent.next_update(state="TASK_KILLED")["message"]
-    assert gone(pid)
+    assert process_exited(pid)
     assert daemon.exit_status() == 0
 
 
@@ -235,7 +235,7 @@ def test_shutdown_completes_without_an_acknowledgement(daemon: Daemon) -> None:
     daemon.agent.acknowledges = False
     daemon.agent.send({"type": "SHUTDOWN"})
     daemon.agent.next_update(state="TASK_KILLED")
-    assert gone(pid)
+    assert process_exited(pid)
     assert daemon.exit_status() == 0
 
 
@@ -276,7 +276,7 @@ def test_without_checkpointing_the_executor_exits_with_its_agent(daemon: Daemon)
     pid = daemon.running()
     daemon.agent.stop()
     assert daemon.exit_status() == 0
-    assert gone(pid)
+    assert process_exited(pid)
 
 
 def test_a_busy_port_fails_the_task(daemon: Daemon) -> None:
@@ -348,7 +348,7 @@ def test_the_logs_and_the_epoch_are_written_to_the_sandbox(daemon: Daemon) -> No
 
 def test_outside_of_mesos_the_executor_prints_one_line_and_exits_with_2() -> None:
     done = subprocess.run(
-        OURS,
+        EXECUTOR_COMMAND,
         env={"PATH": os.environ["PATH"]},
         capture_output=True,
         check=False,

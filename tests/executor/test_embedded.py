@@ -10,7 +10,7 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import Prepare
 from etcdmesos.statemachine.step import CommandFailed
 from etcdmesos.statemachine.threads import Functions
-from tests.executor.test_daemon import TASK, Daemon, gone
+from tests.executor.test_daemon import TASK, Daemon, process_exited
 from tests.support.process_state import leaves_no_trace
 from tests.support.real_etcd import binary
 from tests.support.waiting import LIMIT
@@ -51,8 +51,8 @@ def test_etcd_outlives_the_thread_that_started_the_executor_and_stops_with_the_e
             with pytest.raises(EtcdMesosError, match="the sandbox cannot be locked"):
                 Executor(config).run()
             host.put("key")
-            assert not gone(pid)
-        assert gone(pid)
+            assert not process_exited(pid)
+        assert process_exited(pid)
         host.agent.next_update(state="TASK_KILLED")
         host.agent.cut()
 

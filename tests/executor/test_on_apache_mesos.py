@@ -117,7 +117,7 @@ def busy_machine() -> Iterator[None]:
         yield
 
 
-OF_VERSION_8 = """
+EXECUTOR_WITH_INVALID_UUIDS = """
 from etcdmesos.cli.executor import main
 from etcdmesos.executor import agent as reports
 
@@ -131,7 +131,7 @@ main()
 def test_refused_updates_do_not_crash_a_restarted_agent(tmp_path: Path) -> None:
     """The agent would crash if SUBSCRIBE listed an invalid update."""
     program = tmp_path / "executor.py"
-    program.write_text(OF_VERSION_8)
+    program.write_text(EXECUTOR_WITH_INVALID_UUIDS)
     with mesos(tmp_path / "mesos", agents=1) as real, Scheduler(real.master.address) as scheduler:
         spec = launch(scheduler, program=str(program))
         until(lambda: _serves(spec.client_url), "the member serves")

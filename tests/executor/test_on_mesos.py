@@ -19,7 +19,7 @@ from etcdmesos.local_mesos.embedded import running
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, task_info
 from etcdmesos.protocol.member_spec import MemberSpec
-from tests.executor.test_daemon import gone
+from tests.executor.test_daemon import process_exited
 from tests.local_mesos.embedded.conftest import QUICK
 from tests.local_mesos.embedded.scheduler import Json, Scheduler, control
 from tests.support.free_ports import free_port
@@ -136,7 +136,7 @@ def test_the_scheduler_sees_starting_running_killed_and_exit_status_0(mesos: Mes
         assert Gateway(spec.client_url, PATIENCE).status().serving_voter
         scheduler.call("KILL", task_id={"value": TASK})
         update(scheduler, "TASK_KILLED")
-        assert gone(pid)
+        assert process_exited(pid)
         assert scheduler.failure(TASK)["status"] == 0
         states = [e["update"]["status"]["state"] for e in scheduler.events if "update" in e]
         assert states == ["TASK_STARTING", "TASK_RUNNING", "TASK_KILLED"]
@@ -150,7 +150,7 @@ def test_shutdown_makes_the_executor_stop_etcd_and_report_killed(mesos: Mesos) -
         agent_id = running_as["agent_id"]
         scheduler.call("SHUTDOWN", executor_id={"value": TASK}, agent_id=agent_id)
         update(scheduler, "TASK_KILLED", source="SOURCE_EXECUTOR")
-        assert gone(etcd_pid(running_as))
+        assert process_exited(etcd_pid(running_as))
 
 
 def test_a_killed_executor_leaves_no_etcd(mesos: Mesos) -> None:
@@ -162,7 +162,7 @@ def test_a_killed_executor_leaves_no_etcd(mesos: Mesos) -> None:
         os.kill(parent, signal.SIGKILL)
         failed = update(scheduler, "TASK_FAILED")
         assert failed["reason"] == "REASON_EXECUTOR_TERMINATED"
-        until(lambda: gone(pid), "etcd is gone")
+        until(lambda: process_exited(pid), "etcd is gone")
 
 
 def test_a_crash_during_an_agent_outage_is_reported_afterwards(mesos: Mesos) -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.protocol.orders import CheckLog, Hold, Order, Seed, TakeSnapshot, Tool, encode
-from tests.executor.test_daemon import TASK, Daemon, gone
+from tests.executor.test_daemon import TASK, Daemon, process_exited
 from tests.support.quiet_server import QuietServer
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
 from tests.support.waiting import until
@@ -80,7 +80,7 @@ def test_the_executor_seeds_from_its_snapshot_and_undoes_the_seed(
     snapshot = report["snapshot"]
     assert (report["type"], report["epoch"], snapshot["revision"]) == ("report", 2, 2)
     report = order(Hold(**common, in_force=1), standing="held")
-    assert gone(pid)
+    assert process_exited(pid)
     assert report["commit_index"] >= snapshot["applied_index"] > 0
     assert (daemon.sandbox / "HELD").read_text() == "held by epoch 2, generation 2\n"
     unwell = daemon.agent.next_update(state="TASK_RUNNING", healthy=False)

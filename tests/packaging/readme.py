@@ -68,7 +68,9 @@ def follow_the_readme(folder, mesos, inside, programs):
         return session.ask(lambda client: client.exists_async(znode)).cversion
 
     with closing(ZooKeeperSession(url)) as session, ExitStack() as stack:
-        stack.push(lambda error, *_: diagnosis.tell(daemons, folder) if error else None)
+        stack.push(
+            lambda error, *_: diagnosis.print_diagnostics(daemons, folder) if error else None
+        )
         register_master(session, url.path, mesos.master.address)
         off_site = json.loads(run(*shell, *variables, *init, "-output=json"))["keep_off_site"]
         assert "mycluster is new" in run(*shell, *check)

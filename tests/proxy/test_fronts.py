@@ -35,7 +35,7 @@ from etcdmesos.proxy.model import (
 )
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, Event
 from tests.adapters.mesos.test_agent import Posted
-from tests.cli.test_saved_files import certified
+from tests.cli.test_saved_files import proxy_tls_flags
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import (
     PATIENCE,
@@ -146,7 +146,7 @@ def test_a_front_with_a_certificate_reaches_plaintext_members_only_by_url(
     """Given bare addresses, it tries TLS and fails its check."""
     version, root = VERSIONS[-1], "root:secret"
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
-    files = (flag.partition("=")[2] for flag in certified(tmp_path))
+    files = (flag.partition("=")[2] for flag in proxy_tls_flags(tmp_path))
     tls = (
         f"--{option}={file}" for option, file in zip(("cacert", "cert", "key"), files, strict=True)
     )

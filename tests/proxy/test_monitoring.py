@@ -21,7 +21,7 @@ from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.adapters.etcd.test_watch import secured
 from tests.adapters.locator.servers import TASKS, Server, master, task
-from tests.deployment.commands import AS_ME, check, having, init
+from tests.deployment.commands import CURRENT_USER_FLAG, check, checks_with, init
 from tests.locator.make import stats
 from tests.support.authorities import Ca
 from tests.support.free_ports import free_port
@@ -43,7 +43,7 @@ def shop(tmp_path_factory):
         closing(master([], webui=f"http://{scheduler.address}")) as mesos,
     ):
         backups = f"-backup-url=file://{folder}/backups"
-        init(folder, "-cluster-name=c", f"-master={mesos.address}", backups, AS_ME)
+        init(folder, "-cluster-name=c", f"-master={mesos.address}", backups, CURRENT_USER_FLAG)
         names = f"-serves=127.0.0.1,{members_name('etcd-c')}"
         config = f"-config={folder}/scheduler.yaml"
         ctl.run(["client-cert", "m", names, config, f"-into={folder}"], {})
@@ -223,7 +223,7 @@ def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine,
 
     def check_names_the_file():
         lines = machine.check()
-        return any(message in lines[failed] for failed in having("FAILED", lines))
+        return any(message in lines[failed] for failed in checks_with("FAILED", lines))
 
     with Proxy(machine.config):
         machine.wait_for_metrics(usable_members=1, certificate_usable=1)
@@ -245,20 +245,20 @@ def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine,
 
 
 def test_check_tests_each_step_to_a_member(machine, monkeypatch):
-    until(lambda: len(having("ok", machine.check())) == 7, "all checks pass")
+    until(lambda: len(checks_with("ok", machine.check())) == 7, "all checks pass")
     for flag in (f"-master=127.0.0.1:{free_port()}", "-framework-name=other"):
         lines = machine.check(flag)
-        assert having("FAILED", lines) == ["master"]
-        assert having("skipped", lines) == ["scheduler", "members"]
+        assert checks_with("FAILED", lines) == ["master"]
+        assert checks_with("skipped", lines) == ["scheduler", "members"]
     with pytest.raises(BadUsage, match="-cluster-size is only for a scheduler"):
         machine.check("-cluster-size=3")
     machine.issue(29 * DAY)
-    assert "certificates" in having("warning", machine.check())
+    assert "certificates" in checks_with("warning", machine.check())
 
     gone = [{"clientURL": f"https://127.0.0.1:{free_port()}"}]
     monkeypatch.setitem(machine.scheduler.bodies["/stats"], "members", gone)
     assert "connection refused.  Remedy" in machine.check()["members"]
     monkeypatch.delitem(machine.scheduler.bodies, "/stats")
-    until(lambda: having("FAILED", machine.check()) == ["scheduler"])
+    until(lambda: checks_with("FAILED", machine.check()) == ["scheduler"])
     with Proxy(machine.config):
         machine.wait_for_metrics(usable_members=1, scheduler_reachable=0)

@@ -69,11 +69,11 @@ def simulation_surface() -> dict[str, dict[str, Any]]:
 def describe(value: Any) -> dict[str, Any]:
     """Return the parameters and members of a class or function, or {} for other values."""
     if inspect.isclass(value):
-        return {"takes": takes(value), "has": public_members(value)}
-    return {"takes": takes(value)} if inspect.isfunction(value) else {}
+        return {"takes": parameter_names(value), "has": public_members(value)}
+    return {"takes": parameter_names(value)} if inspect.isfunction(value) else {}
 
 
-def takes(value: Any) -> list[str]:
+def parameter_names(value: Any) -> list[str]:
     """Return the names of a callable's parameters.  An optional one ends in `=`.
 
     A positional-only argument is listed by its position, because no caller can use its name.
@@ -102,7 +102,7 @@ def public_members(kind: type) -> dict[str, list[str] | None]:
     for name, value in vars(kind).items():
         if not name.startswith("_"):
             plain = value.__func__ if isinstance(value, classmethod | staticmethod) else value
-            members[name] = takes(plain) if inspect.isfunction(plain) else None
+            members[name] = parameter_names(plain) if inspect.isfunction(plain) else None
     if attrs.has(kind):
         members |= {field.name: None for field in attrs.fields(kind) if field.name[0] != "_"}
     return members

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.surface import surface_of, takes
+from tests.released.surface import parameter_names, surface_of
 
 RELEASED = {
     f"{release}-{module}": (module, names)
@@ -28,11 +28,13 @@ def test_every_released_module_name_and_parameter_still_exists(module, released)
                 continue  # a type variable
             assert hasattr(now, name), f"{module}.{name} is gone"
             value = getattr(now, name)
-            assert not lost(was.get("takes", []), takes(value)), f"{module}.{name} takes less"
+            assert not lost(was.get("takes", []), parameter_names(value)), (
+                f"{module}.{name} takes less"
+            )
             for member, took in was.get("has", {}).items():
                 assert has(value, member), f"{module}.{name}.{member} is gone"
                 if took is not None:
-                    now_takes = takes(getattr(value, member))
+                    now_takes = parameter_names(getattr(value, member))
                     assert not lost(took, now_takes), f"{module}.{name}.{member} takes less"
 
 

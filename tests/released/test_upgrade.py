@@ -11,7 +11,7 @@ from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.proxies import proxy
-from tests.end_to_end.restores import logged
+from tests.end_to_end.restores import last_logged_revision
 from tests.end_to_end.schedulers import stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import Writer
@@ -89,7 +89,10 @@ def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(progra
             assert writer.missing(client) == []
 
         last_write = max(writer.acknowledged)
-        until(lambda: logged(here) >= last_write.revision, "the change log has the last write")
+        until(
+            lambda: last_logged_revision(here) >= last_write.revision,
+            "the change log has the last write",
+        )
         here.lose()
         here.ctl("restore", "-wait")
         here.healthy()

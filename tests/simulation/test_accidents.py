@@ -8,12 +8,12 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios import data_losses, plain_moments
-from tests.simulation.scenarios.worst_moments import phase
+from tests.simulation.scenarios import data_losses, simple_failures
+from tests.simulation.scenarios.quorum_risks import phase
 
 
 @pytest.mark.parametrize(
-    "accident", [*data_losses.ALL, *plain_moments.ALL], ids=lambda one: one.__name__
+    "accident", [*data_losses.ALL, *simple_failures.ALL], ids=lambda one: one.__name__
 )
 def test_the_cluster_recovers(accident: Callable[[], World]) -> None:
     world = accident()

@@ -14,7 +14,7 @@ from etcdmesos.simulation.planted import registered
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import BACKED_UP, lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 Story = Callable[[World], None]
 
@@ -22,42 +22,42 @@ Story = Callable[[World], None]
 def serving(cores: Cores | None = None) -> World:
     world = World(evolve(BACKED_UP, restore_automatic=False, restore_answered=False), cores)
     world.start()
-    reach(world, lambda: world.workload.acknowledged >= 3)
+    run_until(world, lambda: world.workload.acknowledged >= 3)
     return world
 
 
 def rebuild(world: World) -> None:
     world.inject(RecordLost(pick=0, seconds=0.0))
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     world.run(20.0)
 
 
 def reseed_after_rebuild(world: World) -> None:
     rebuild(world)
     lose_data(world, 2)
-    reach(world, lambda: bool(durable(world).reseeds))
+    run_until(world, lambda: bool(saved_record(world).reseeds))
 
 
 def reseed_after_rollback(world: World) -> None:
     world.inject(RecordRolledBack(pick=len(world.records.history) - 2, seconds=0.0))
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     lose_data(world, 2)
-    reach(world, lambda: bool(durable(world).reseeds))
+    run_until(world, lambda: bool(saved_record(world).reseeds))
 
 
 def restore_after_rebuild(world: World) -> None:
     rebuild(world)
     lose_data(world, 3)
     world.operator.restore_when_asked()
-    reach(world, lambda: bool(durable(world).restores))
+    run_until(world, lambda: bool(saved_record(world).restores))
 
 
 def restore_into_new_framework(world: World) -> None:
     lose_data(world, 3)
-    reach(world, lambda: phase(world) == "lost")
+    run_until(world, lambda: phase(world) == "lost")
     world.run(20.0)
     world.inject(RecordLost(pick=0, seconds=0.0))
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
 
 
 BUGS = (

@@ -10,11 +10,11 @@ from etcdmesos.cluster.state.commands import DestroyVolumes
 from etcdmesos.cluster.state.events import BackupChecked
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios import log_moments
-from tests.simulation.scenarios.worst_moments import durable, phase, reach
+from tests.simulation.scenarios import change_log_cases
+from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 
-@pytest.mark.parametrize("story", log_moments.ALL, ids=lambda story: story.__name__)
+@pytest.mark.parametrize("story", change_log_cases.ALL, ids=lambda story: story.__name__)
 def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
     world = story()
     settle(world)
@@ -25,12 +25,14 @@ def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
 
 
 def test_a_reseed_takes_the_last_writes_from_the_log() -> None:
-    assert durable(log_moments.the_survivor_lags()).reseeds[-1].recovered_revisions > 0
+    assert saved_record(change_log_cases.the_survivor_lags()).reseeds[-1].recovered_revisions > 0
 
 
 def test_segments_are_deleted_with_their_backups() -> None:
     slow = {"probe_interval": 120.0, "write_pause": 60.0, "change_log_interval": 240.0}
-    world = log_moments.followed(**slow, backup_interval=900.0, backup_keep=1, ping_timeout=15.0)
+    world = change_log_cases.cluster_with_change_log(
+        **slow, backup_interval=900.0, backup_keep=1, ping_timeout=15.0
+    )
     assert world.storage is not None
     world.run(600.0)
     (first,) = world.storage.segments.files
@@ -40,10 +42,10 @@ def test_segments_are_deleted_with_their_backups() -> None:
 
 
 def test_the_target_has_every_write_within_the_interval() -> None:
-    world = log_moments.followed(probe_interval=0.5)
+    world = change_log_cases.cluster_with_change_log(probe_interval=0.5)
     for _ in range(4):
         newest = max(write.revision for write in world.ledger.acknowledged.values())
-        world.run(log_moments.INTERVAL)
+        world.run(change_log_cases.INTERVAL)
         fetched = world.operator.fetch()
         assert isinstance(fetched, BackupChecked)
         assert fetched.point.revision >= newest
@@ -52,8 +54,8 @@ def test_the_target_has_every_write_within_the_interval() -> None:
 def test_a_volume_may_be_destroyed_if_the_stored_log_has_its_last_writes() -> None:
     """Clients write after the undo backup of a restore.  A crash delays the destruction of the old
     volumes until the new cluster is in use."""
-    world = log_moments.followed(volume_size=1024.0, write_pause=0.3)
+    world = change_log_cases.cluster_with_change_log(volume_size=1024.0, write_pause=0.3)
     world.operator.restore(over_living=True)
     world.scheduler.crash_before(lambda command: isinstance(command, DestroyVolumes))
-    reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
+    run_until(world, lambda: saved_record(world).generation > 1 and phase(world) == "healthy")
     assert world.ledger.checks["volumes_of_members_stay"] == 2

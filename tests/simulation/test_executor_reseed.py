@@ -20,8 +20,8 @@ from etcdmesos.protocol.orders import (
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
 from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
-from tests.simulation.simulated.mesos.test_together import healthy
-from tests.simulation.simulated.mesos.together import Together
+from tests.simulation.simulated.mesos.minimal_world import MinimalWorld
+from tests.simulation.simulated.mesos.test_minimal_world import healthy
 
 TOOL = Tool(name="etcdutl", url="http://s/etcdutl", sha256="0")
 
@@ -30,7 +30,7 @@ class Survivor:
     """The only surviving member of a cluster of three."""
 
     def __init__(self, seed: int) -> None:
-        self.world: Together = healthy(seed)
+        self.world: MinimalWorld = healthy(seed)
         first, *others = self.world.scheduler.model.record.members
         self.name, self.task = first.name, first.tasks[0].id
         for other in others:

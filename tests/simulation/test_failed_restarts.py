@@ -8,14 +8,16 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import durable, healthy, reach
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until, saved_record
 
 
 def ports_are_taken(count: int) -> World:
     """Return a cluster of three in which `count` members have failed to restart for several times
     -reseed-timeout."""
     recovery = {"reseed_timeout": 20.0, "backup_interval": 1800.0, "restore_automatic": True}
-    world = healthy(None, 4, cluster_size=3, keeps_sandboxes=True, probe_interval=5.0, **recovery)
+    world = healthy_cluster(
+        None, 4, cluster_size=3, keeps_sandboxes=True, probe_interval=5.0, **recovery
+    )
     world.run(20.0)
     for executor in world.executors.running[:count]:
         executor.kill()
@@ -33,13 +35,13 @@ def test_the_scheduler_waits_until_the_members_can_restart(count: int, command: 
     assert "cannot listen on" in status
     assert f"accept losing data with etcd-mesos-ctl {command}" in status
     settle(world, 300.0)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1
 
 
 @pytest.mark.parametrize("count", [2, 3])
 def test_the_scheduler_stops_waiting_when_the_members_agents_are_lost(count: int) -> None:
     world = ports_are_taken(count)
-    for member in durable(world).members:
+    for member in saved_record(world).members:
         if member.tasks[-1].ended:
             world.hosts[member.host].power_off()
-    reach(world, lambda: durable(world).generation > 1)
+    run_until(world, lambda: saved_record(world).generation > 1)

@@ -12,14 +12,14 @@ from etcdmesos.simulation.faults import Fault
 from etcdmesos.simulation.faults.gray import MemberDistant, SchedulerStarved, delay_disks, starve
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.gray_moments import (
+from tests.simulation.scenarios.slow_members import (
     UNTIL_HEALED,
     a_followers_disk_hangs,
     all_disks_are_slow,
-    calm,
     followers,
     leader,
-    names,
+    member_names,
+    stable_cluster,
 )
 
 
@@ -34,14 +34,14 @@ def members_with_findings(world: World) -> set[str]:
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 def test_a_member_whose_disk_hangs_is_reported_and_replaced(leads: bool) -> None:
-    world = calm()
+    world = stable_cluster()
     stuck = leader(world) if leads else followers(world)[0]
     delay_disks(world, [stuck.host], math.inf, UNTIL_HEALED)
     world.run(15.0)
     assert headline(world)["state"] == "at_risk"
     assert members_with_findings(world) == {stuck.options.name}
     world.run(105.0)
-    assert stuck.options.name not in names(world)
+    assert stuck.options.name not in member_names(world)
     assert headline(world)["state"] == "healthy"
 
 
@@ -53,7 +53,7 @@ def test_no_other_member_is_restarted_while_a_disk_hangs() -> None:
 
 @pytest.mark.parametrize("cause", ["cpu", "disk"])
 def test_a_slow_leader_loses_the_leadership_and_is_later_replaced(cause: str) -> None:
-    world = calm()
+    world = stable_cluster()
     slow = leader(world)
     if cause == "cpu":
         starve(world, slow.host, UNTIL_HEALED)
@@ -64,13 +64,13 @@ def test_a_slow_leader_loses_the_leadership_and_is_later_replaced(cause: str) ->
     assert successor is not slow
     assert members_with_findings(world) == {slow.options.name}
     world.run(330.0)
-    assert slow.options.name not in names(world)
+    assert slow.options.name not in member_names(world)
     assert leader(world) is successor
     assert headline(world)["state"] == "healthy"
 
 
 def test_the_proxy_moves_its_client_off_a_starved_follower() -> None:
-    world = calm(proxy=True)
+    world = stable_cluster(proxy=True)
     slow = world.proxy.connected_member()
     if slow is leader(world):
         world.operator.move_leader()
@@ -91,12 +91,12 @@ def test_slow_disks_on_all_members_are_reported_and_not_repaired(delay: float) -
         assert delay > 1.5 or headline(world)["state"] == "at_risk"
     settle(world)
     assert world.etcd.processes == processes
-    assert names(world) == ["etcd-1", "etcd-2", "etcd-3"]
+    assert member_names(world) == ["etcd-1", "etcd-2", "etcd-3"]
 
 
 @pytest.mark.parametrize("kind", [MemberDistant, SchedulerStarved])
 def test_a_distant_leader_or_a_slow_scheduler_raises_no_alarm(kind: type[Fault]) -> None:
-    world = calm()
+    world = stable_cluster()
     first = leader(world)
     assert world.inject(kind(pick=world.etcd.processes.index(first), seconds=UNTIL_HEALED))
     for _ in range(20):

@@ -38,7 +38,7 @@ QUIET = Options(
 """Options with so little activity that a simulated day takes seconds."""
 
 
-class ToldWorld(World):
+class WorldWithHistory(World):
     """A world whose schedulers log and store their events, as real schedulers do."""
 
     def __init__(self, options: Options, folder: Path) -> None:
@@ -74,10 +74,10 @@ class ToldWorld(World):
 
 
 @pytest.fixture(scope="module")
-def day(tmp_path_factory: pytest.TempPathFactory) -> ToldWorld:
+def day(tmp_path_factory: pytest.TempPathFactory) -> WorldWithHistory:
     """Simulate a day on which three schedulers are killed, the first after it accepted a
     request."""
-    world = ToldWorld(QUIET, tmp_path_factory.mktemp("history"))
+    world = WorldWithHistory(QUIET, tmp_path_factory.mktemp("history"))
     world.start()
     world.run(6 * HOUR)
     world.scheduler.post(ReplaceAsked(number=1, by="alice", member="etcd-1"))
@@ -89,7 +89,7 @@ def day(tmp_path_factory: pytest.TempPathFactory) -> ToldWorld:
     return world
 
 
-def test_the_history_of_a_day_is_complete_after_three_failovers(day: ToldWorld) -> None:
+def test_the_history_of_a_day_is_complete_after_three_failovers(day: WorldWithHistory) -> None:
     """The fourth scheduler shows every phase, and the end of a request that the first accepted.
 
     The failovers do not count as outages.
@@ -111,7 +111,7 @@ def test_the_history_of_a_day_is_complete_after_three_failovers(day: ToldWorld) 
 
 @needs_browser
 def test_the_timeline_shows_the_whole_day_without_gaps_or_outages(
-    day: ToldWorld, tmp_path: Path
+    day: WorldWithHistory, tmp_path: Path
 ) -> None:
     model, now = day.shown
     begun = day.morning.timestamp() + day.clock.now - now

@@ -9,8 +9,8 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.leftover_moments import AHEAD, a_partition_heals, the_power_returns
-from tests.simulation.scenarios.worst_moments import durable, phase
+from tests.simulation.scenarios.quorum_risks import phase, saved_record
+from tests.simulation.scenarios.returning_members import AHEAD, a_partition_heals, the_power_returns
 
 BACKUPS = {"backup_interval": 1800.0}
 VOLUMES = {"volume_size": 4096.0}
@@ -28,7 +28,7 @@ def test_lost_writes_are_kept(story: Callable[..., World], options: dict[str, An
     """Each acknowledged write that the cluster lacks is in a measured copy."""
     world = story(**options)
     settle(world, 300.0)
-    books, leftovers = world.ledger, durable(world).leftovers
+    books, leftovers = world.ledger, saved_record(world).leftovers
     lost = [one.revision for one in books.acknowledged.values() if books.data.was_left_behind(one)]
     assert phase(world) == "healthy"
     assert tuple(one.name for one in leftovers) == AHEAD

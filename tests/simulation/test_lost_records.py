@@ -16,18 +16,23 @@ from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.lost_record_moments import (
+from tests.simulation.scenarios.lost_records import (
     RESEED_TIMEOUT,
     a_minority_returns_beside_a_newer_backup,
     an_old_majority_returns_first,
+    cluster_on_volumes,
     lose_power_and_record,
     member_hosts,
-    on_volumes,
     only_the_volumes_are_left,
     reseed_without_two,
     the_operator_waits_for_advice,
 )
-from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    phase,
+    run_until,
+    saved_record,
+)
 
 
 def status(world: World) -> str:
@@ -37,7 +42,7 @@ def status(world: World) -> str:
 def assert_restarted_with_every_write(world: World) -> None:
     settle(world, 300.0)
     assert phase(world) == "healthy", status(world)
-    assert not durable(world).recoveries
+    assert not saved_record(world).recoveries
     assert world.observer.copies.served()[1] >= world.ledger.acknowledged.keys()
 
 
@@ -46,7 +51,9 @@ def test_members_restart_from_their_volumes(options: dict[str, Any]) -> None:
     world = only_the_volumes_are_left(**options)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     assert_restarted_with_every_write(world)
-    assert [m.number for m in durable(world).members] == [*range(1, world.options.cluster_size + 1)]
+    assert [m.number for m in saved_record(world).members] == [
+        *range(1, world.options.cluster_size + 1)
+    ]
     uninstall(world)
 
 
@@ -61,7 +68,7 @@ def test_volumes_are_listed_before_and_during_the_rebuild() -> None:
     world.run(60.0)
     assert listed() == kept
     world.restart_schedulers(run_mode=RunMode.REBUILD)
-    reach(world, lambda: world.scheduler.model and world.scheduler.model.record.leftovers)
+    run_until(world, lambda: world.scheduler.model and world.scheduler.model.record.leftovers)
     assert listed() == kept
 
 
@@ -70,7 +77,7 @@ def test_volumes_are_listed_before_and_during_the_rebuild() -> None:
 def test_members_restart_while_the_master_shows_their_tasks(
     volume_size: float, running: int
 ) -> None:
-    world = on_volumes(volume_size=volume_size)
+    world = cluster_on_volumes(volume_size=volume_size)
     hosts = member_hosts(world)[running:]
     lose_power_and_record(world, hosts, hosts)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
@@ -82,29 +89,29 @@ def test_no_empty_cluster_starts_beside_the_volumes() -> None:
 
 
 def test_a_scheduler_without_the_flag_finishes_the_rebuild() -> None:
-    world = on_volumes()
+    world = cluster_on_volumes()
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)
     assert "to read the data of etcd-3" in status(world)
     world.restart_schedulers(run_mode=RunMode.RUN)
-    reach(world, lambda: bool(world.observer.copies.served()[0]))
+    run_until(world, lambda: bool(world.observer.copies.served()[0]))
     assert_restarted_with_every_write(world)
 
 
 def test_a_task_that_a_restart_has_replaced_is_not_awaited() -> None:
     """A new master answers nothing about the ended task until its agent is back."""
-    world = on_volumes()
+    world = cluster_on_volumes()
     *_, late = hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.hosts[late].disk.unmount()
     world.mesos.power_on(late)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
-    reach(world, lambda: any(copy.member.data_gone for copy in durable(world).leftovers))
+    run_until(world, lambda: any(copy.member.data_gone for copy in saved_record(world).leftovers))
     world.run(2.0)  # the agent would repeat an unacknowledged update
     world.mesos.power_off(late)
     world.mesos.fail_over()
-    reach(world, lambda: bool(durable(world).members))
+    run_until(world, lambda: bool(saved_record(world).members))
     world.run(70.0)
     mount(world, late)
     world.mesos.power_on(late)
@@ -114,20 +121,20 @@ def test_a_task_that_a_restart_has_replaced_is_not_awaited() -> None:
 
 
 def test_the_proven_policy_waits_for_every_copy() -> None:
-    world = on_volumes()
+    world = cluster_on_volumes()
     hosts = member_hosts(world)
     world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(3 * RESEED_TIMEOUT)
     assert "the data of etcd-3 cannot be read" in status(world)
-    assert not by_name(world)
+    assert not executors_by_member(world)
     world.healed = True  # the operator stops waiting for that machine, and follows the status
-    reach(world, lambda: bool(world.observer.copies.served()[0]))
+    run_until(world, lambda: bool(world.observer.copies.served()[0]))
 
 
 def rebuild_with_weaker_flags(**protections: Any) -> World:
     """Only the backups have `protections`, and the machine of etcd-3 stays off."""
-    world = on_volumes(backup_interval=1800.0)
+    world = cluster_on_volumes(backup_interval=1800.0)
     hosts, weaker = member_hosts(world), world.settings
     world.restart_schedulers(**protections)
     world.run(20.0)
@@ -142,32 +149,32 @@ def rebuild_with_weaker_flags(**protections: Any) -> World:
 def test_a_rebuild_keeps_the_backups_reseed_policy_until_it_is_acknowledged() -> None:
     world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
     assert "acknowledge protection" in status(world)
-    assert not durable(world).members
+    assert not saved_record(world).members
     world.operator.acknowledge_protection()
-    reach(world, lambda: bool(world.observer.copies.served()[0]))
-    assert not durable(world).protections.proven_reseed
+    run_until(world, lambda: bool(world.observer.copies.served()[0]))
+    assert not saved_record(world).protections.proven_reseed
 
 
 def test_a_rebuild_waits_for_the_reseed_timeout_stored_in_the_backups() -> None:
     world = rebuild_with_weaker_flags(reseed_timeout=300.0)
-    assert not durable(world).members
+    assert not saved_record(world).members
     world.run(240.0)
-    assert durable(world).members
+    assert saved_record(world).members
 
 
 def test_a_rebuild_keeps_the_protections_that_it_started_with() -> None:
-    world = on_volumes(reseed_policy=ReseedPolicy.PROVEN)
+    world = cluster_on_volumes(reseed_policy=ReseedPolicy.PROVEN)
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)
     world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
     world.mesos.power_on(hosts[2])
-    reach(world, lambda: bool(durable(world).members))
-    assert durable(world).protections.proven_reseed
+    run_until(world, lambda: bool(saved_record(world).members))
+    assert saved_record(world).protections.proven_reseed
 
 
 def test_an_acknowledgement_keeps_the_protections_of_an_unread_target() -> None:
-    world = on_volumes(backup_interval=1800.0, auto_reseed=False)
+    world = cluster_on_volumes(backup_interval=1800.0, auto_reseed=False)
     hosts = member_hosts(world)
     world.storage.bare = True
     world.restart_schedulers(auto_reseed=True, reseed_policy=ReseedPolicy.PROVEN)
@@ -176,15 +183,15 @@ def test_an_acknowledgement_keeps_the_protections_of_an_unread_target() -> None:
     world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
     world.run(20.0)
     world.operator.acknowledge_protection()
-    reach(world, lambda: not durable(world).protections.proven_reseed)
-    assert not durable(world).protections.manual_reseed
+    run_until(world, lambda: not saved_record(world).protections.proven_reseed)
+    assert not saved_record(world).protections.manual_reseed
     world.storage.bare = False
-    reach(world, lambda: durable(world).protections.manual_reseed)
+    run_until(world, lambda: saved_record(world).protections.manual_reseed)
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 def test_a_restore_ends_a_rebuild_that_finds_no_data(volume_size: float) -> None:
-    world = on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
+    world = cluster_on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
     lose_power_and_record(world, member_hosts(world), [])
     world.run(3 * RESEED_TIMEOUT)
     assert "replace -rebuild-record with -restore-from=latest" in status(world)
@@ -192,7 +199,7 @@ def test_a_restore_ends_a_rebuild_that_finds_no_data(volume_size: float) -> None
     world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
     world.run(90.0)
     assert phase(world) == "healthy", status(world)
-    assert durable(world).restores
+    assert saved_record(world).restores
 
 
 @pytest.mark.parametrize("agents", [3, 5])
@@ -200,11 +207,14 @@ def test_volumes_of_a_replaced_cluster_are_read_and_kept(agents: int) -> None:
     """With three agents the seed is still alone, and with five it has new peers."""
     world = an_old_majority_returns_first(agents=agents)
     assert_restarted_with_every_write(world)
-    assert [copy.name for copy in durable(world).leftovers if copy.revision] == ["etcd-2", "etcd-3"]
+    assert [copy.name for copy in saved_record(world).leftovers if copy.revision] == [
+        "etcd-2",
+        "etcd-3",
+    ]
 
 
 def test_volumes_that_a_backup_proves_outdated_stay_stopped_after_the_timeout() -> None:
-    world = on_volumes(backup_interval=1800.0)
+    world = cluster_on_volumes(backup_interval=1800.0)
     former = reseed_without_two(world)
     lose_power_and_record(world, member_hosts(world), former)
     world.run(3 * RESEED_TIMEOUT)
@@ -214,15 +224,17 @@ def test_volumes_that_a_backup_proves_outdated_stay_stopped_after_the_timeout() 
 
 def test_a_returning_minority_is_reseeded_from_a_newer_backup() -> None:
     world = a_minority_returns_beside_a_newer_backup()
-    assert durable(world).reseeds[0].backup
+    assert saved_record(world).reseeds[0].backup
     settle(world, 300.0)
 
 
 def test_rebuilding_an_outdated_record_destroys_a_removed_members_volume() -> None:
-    world = on_volumes(agents=4)
+    world = cluster_on_volumes(agents=4)
     old, removed = len(world.records.history) - 1, member_hosts(world)[0]
     world.mesos.power_off(removed)
-    reach(world, lambda: bool(durable(world).member("etcd-4")) and phase(world) == "healthy")
+    run_until(
+        world, lambda: bool(saved_record(world).member("etcd-4")) and phase(world) == "healthy"
+    )
     for host in member_hosts(world):
         world.mesos.power_off(host)
     world.inject(RecordRolledBack(pick=old, seconds=0.0))
@@ -232,20 +244,22 @@ def test_rebuilding_an_outdated_record_destroys_a_removed_members_volume() -> No
 
 
 def test_a_volume_that_turns_up_after_the_rebuild_is_read() -> None:
-    world = on_volumes()
+    world = cluster_on_volumes()
     former = reseed_without_two(world)
     world.mesos.kill_master()
     lose_power_and_record(world, [], [])
     world.mesos.start_master()
-    reach(world, lambda: phase(world) == "degraded")
-    assert not durable(world).leftovers
+    run_until(world, lambda: phase(world) == "degraded")
+    assert not saved_record(world).leftovers
     for host in former:
         world.mesos.power_on(host)
-    reach(world, lambda: sum(bool(copy.revision) for copy in durable(world).leftovers) == 2)
+    run_until(
+        world, lambda: sum(bool(copy.revision) for copy in saved_record(world).leftovers) == 2
+    )
 
 
 def test_a_record_from_the_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
-    world = on_volumes()
+    world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     machines = member_hosts(world)
     for host in machines:
@@ -258,7 +272,7 @@ def test_a_record_from_the_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
 
 
 def test_a_record_from_the_bootstrap_keeps_the_sandboxes_of_killed_executors() -> None:
-    world = on_volumes(volume_size=0.0)
+    world = cluster_on_volumes(volume_size=0.0)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.mesos.kill_master()  # so that the failures are reported after the rollback
     for executor in tuple(world.executors.running):
@@ -270,7 +284,7 @@ def test_a_record_from_the_bootstrap_keeps_the_sandboxes_of_killed_executors() -
 
 
 def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
-    world = on_volumes()
+    world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.inject(RecordRolledBack(pick=launched, seconds=0.0))
     for executor in tuple(world.executors.running):
@@ -281,7 +295,7 @@ def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_size: float) -> None:
     """Mesos reports their first tasks as unknown, just as if they had never been launched."""
-    world = on_volumes(volume_size=volume_size)
+    world = cluster_on_volumes(volume_size=volume_size)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     for executor in tuple(world.executors.running):
         executor.kill()
@@ -295,7 +309,7 @@ def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_si
 
 def after_all_tasks_exited(*, new_master: bool, reboot: bool, **options: Any) -> World:
     """A new master lists no earlier task, and a rebooted agent shows no earlier sandbox."""
-    world = on_volumes(**options)
+    world = cluster_on_volumes(**options)
     hosts = member_hosts(world)
     world.operator.pause(600)
     world.run(5.0)
@@ -343,4 +357,4 @@ def test_deleting_the_record_prevents_an_empty_cluster_when_mesos_shows_no_data(
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(90.0)
     assert "the record cannot be rebuilt" in status(world)
-    assert not by_name(world)
+    assert not executors_by_member(world)

@@ -13,14 +13,14 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.faults.operations import REDUCED_CPUS, MachineScheduled
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import (
+from tests.simulation.scenarios.quorum_risks import (
     begin_a_rollout,
-    by_name,
     cpus,
-    durable,
-    healthy,
+    executors_by_member,
+    healthy_cluster,
     phase,
-    reach,
+    run_until,
+    saved_record,
     undo_a_rollout,
 )
 
@@ -30,26 +30,26 @@ FOR_GOOD = 1e6
 
 def cluster() -> World:
     """Return a healthy cluster of three on five agents, with one scheduler at a time."""
-    return healthy(None, agents=5, cluster_size=3, keeps_sandboxes=True)
+    return healthy_cluster(None, agents=5, cluster_size=3, keeps_sandboxes=True)
 
 
 def drained(world: World) -> None:
-    world.mesos.drain_agent(by_name(world)["etcd-1"].container.host.name)
+    world.mesos.drain_agent(executors_by_member(world)["etcd-1"].container.host.name)
 
 
 def silent(world: World) -> None:
     """Freeze the process of etcd-1, which Mesos does not notice."""
-    etcd = by_name(world)["etcd-1"].etcd
+    etcd = executors_by_member(world)["etcd-1"].etcd
     assert etcd is not None
     etcd.pause()
 
 
 def without_the_first(world: World) -> bool:
-    return "etcd-1" not in by_name(world)
+    return "etcd-1" not in executors_by_member(world)
 
 
 def repaired(world: World) -> bool:
-    names = [member.name for member in durable(world).members]
+    names = [member.name for member in saved_record(world).members]
     return len(names) == 3 and "etcd-1" not in names
 
 
@@ -77,26 +77,26 @@ def _marked(record: Record) -> bool:
 
 OPERATIONS = {
     "ended member": Operation(
-        lambda world: by_name(world)["etcd-1"].kill(),
+        lambda world: executors_by_member(world)["etcd-1"].kill(),
         _in_another_task,
-        lambda world: _in_another_task(durable(world)),
+        lambda world: _in_another_task(saved_record(world)),
     ),
     "silent member": Operation(silent, _repairs, repaired),
     "more members": Operation(
         lambda world: world.operator.resize(5),
         lambda record: record.target_size == 5,
-        lambda world: len(durable(world).members) == 5,
+        lambda world: len(saved_record(world).members) == 5,
     ),
     "fewer members": Operation(
         lambda world: world.operator.resize(1),
         lambda record: record.target_size == 1,
-        lambda world: len(durable(world).members) == 1,
+        lambda world: len(saved_record(world).members) == 1,
     ),
     "replace": Operation(lambda world: world.operator.replace(0), _marked, without_the_first),
     "restart": Operation(
         lambda world: world.operator.restart(0),
         _marked,
-        lambda world: _in_another_task(durable(world)),
+        lambda world: _in_another_task(saved_record(world)),
     ),
     "rollout": Operation(
         begin_a_rollout,
@@ -106,12 +106,12 @@ OPERATIONS = {
     "undone rollout": Operation(
         undo_a_rollout,
         lambda record: record.rollout.undone,
-        lambda world: cpus(world) == [1.0] * 3 and durable(world).rollout.stopped == UNDONE,
+        lambda world: cpus(world) == [1.0] * 3 and saved_record(world).rollout.stopped == UNDONE,
     ),
     "pause": Operation(
         lambda world: world.operator.pause(30),
         lambda record: record.pause,
-        lambda world: durable(world).pause is None,
+        lambda world: saved_record(world).pause is None,
     ),
     "drained agent": Operation(drained, _marked, without_the_first),
     "maintenance": Operation(
@@ -143,12 +143,12 @@ def _killed(name: str, write: int, seconds: float | None) -> bool:
     """
     operation, world = OPERATIONS[name], cluster()
     operation.begin(world)
-    reach(world, lambda: operation.recorded(durable(world)))
+    run_until(world, lambda: operation.recorded(saved_record(world)))
     process = world.scheduler.process
     world.scheduler.crash_at_save(write, seconds)
-    reach(world, lambda: operation.done(world) and phase(world) == "healthy")
+    run_until(world, lambda: operation.done(world) and phase(world) == "healthy")
     killed = world.scheduler.process != process
     settle(world)
     assert operation.done(world)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1
     return killed

@@ -7,12 +7,12 @@ import pytest
 from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.lost_record_moments import (
+from tests.simulation.scenarios.lost_records import (
+    cluster_on_volumes,
     member_hosts,
-    on_volumes,
     reseed_without_two,
 )
-from tests.simulation.scenarios.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 
 def roll_back_in_power_cut(world: World, save: int, back: list[str], *, new_master: bool) -> None:
@@ -34,7 +34,7 @@ def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
         assert world.observer.copies.served()[0] in ("", cluster_id)
     settle(world, 300.0)
     assert phase(world) == "healthy"
-    assert durable(world).cluster_id == cluster_id
+    assert saved_record(world).cluster_id == cluster_id
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
@@ -43,10 +43,10 @@ def test_former_members_do_not_serve_if_the_master_lists_later_members(
     volume_size: float, *, new_master: bool
 ) -> None:
     """A new master knows the later members only after their agents have returned."""
-    world = on_volumes(agents=5, volume_size=volume_size)
+    world = cluster_on_volumes(agents=5, volume_size=volume_size)
     save = len(world.records.history) - 1
     back = reseed_without_two(world) + (member_hosts(world) if new_master else [])
-    cluster_id = durable(world).cluster_id
+    cluster_id = saved_record(world).cluster_id
     roll_back_in_power_cut(world, save, back, new_master=new_master)
     assert_only_this_cluster_returns(world, cluster_id)
 
@@ -54,20 +54,20 @@ def test_former_members_do_not_serve_if_the_master_lists_later_members(
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 def test_former_members_do_not_serve_if_only_a_backup_shows_the_reseed(volume_size: float) -> None:
     """With sandboxes the master keeps running, because a new master may not show the seed's."""
-    world = on_volumes(volume_size=volume_size, backup_interval=1800.0)
+    world = cluster_on_volumes(volume_size=volume_size, backup_interval=1800.0)
     save = len(world.records.history) - 1
     former = reseed_without_two(world)
-    cluster_id = durable(world).cluster_id
+    cluster_id = saved_record(world).cluster_id
     roll_back_in_power_cut(world, save, former, new_master=bool(volume_size))
     assert_only_this_cluster_returns(world, cluster_id)
 
 
 def test_a_record_from_before_a_restore_does_not_revive_the_old_cluster() -> None:
-    world = on_volumes(agents=6, backup_interval=1800.0)
+    world = cluster_on_volumes(agents=6, backup_interval=1800.0)
     save, former = len(world.records.history) - 1, member_hosts(world)
     world.operator.restore(over_living=True)
-    reach(world, lambda: bool(durable(world).recoveries) and phase(world) == "healthy")
-    cluster_id, current = durable(world).cluster_id, member_hosts(world)
+    run_until(world, lambda: bool(saved_record(world).recoveries) and phase(world) == "healthy")
+    cluster_id, current = saved_record(world).cluster_id, member_hosts(world)
     back = [host for host in former if host not in current]
     for host in back:
         world.mesos.power_off(host)

@@ -22,21 +22,24 @@ from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
 from tests.simulation.recorded_seeds import without_comparisons
 from tests.simulation.scenarios import (
-    corruption_moments,
+    change_log_cases,
+    corruption,
     data_losses,
-    gray_moments,
-    log_moments,
-    plain_moments,
-    proxy_moments,
+    proxy_discovery,
+    simple_failures,
+    slow_members,
 )
-from tests.simulation.scenarios.address_moments import the_newest_copies_are_readdressed
-from tests.simulation.scenarios.disk_moments import all_disks_are_full, etcds_crash_in_turn
-from tests.simulation.scenarios.leftover_moments import a_partition_heals
-from tests.simulation.scenarios.lost_record_moments import (
+from tests.simulation.scenarios.address_changes import the_newest_copies_are_readdressed
+from tests.simulation.scenarios.disk_outages import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.scenarios.lost_records import (
     a_minority_returns_beside_a_newer_backup,
     the_operator_waits_for_advice,
 )
-from tests.simulation.scenarios.mesos_moments import (
+from tests.simulation.scenarios.migrations import (
+    a_cluster_is_taken_in,
+    the_last_one_outside_is_away,
+)
+from tests.simulation.scenarios.misleading_reports import (
     a_machine_vanishes,
     a_member_with_a_certificate_is_lost,
     a_namesake_is_hidden,
@@ -44,11 +47,16 @@ from tests.simulation.scenarios.mesos_moments import (
     nobody_asks_to_leave_a_machine,
     users_meet_certificates,
 )
-from tests.simulation.scenarios.outside_moments import (
-    a_cluster_is_taken_in,
-    the_last_one_outside_is_away,
+from tests.simulation.scenarios.quorum_risks import (
+    a_removal_is_in_progress,
+    a_restart_would_cost_the_quorum,
+    a_rollout_is_undone,
+    a_rollout_was_undone,
+    a_voter_is_added_by_hand,
+    etcd_denies_all_probes,
+    one_survivor_lags,
 )
-from tests.simulation.scenarios.rare_moments import (
+from tests.simulation.scenarios.rare_timings import (
     a_joiner_loses_its_agent,
     a_seed_finds_no_room,
     a_takeover_is_contested,
@@ -69,16 +77,8 @@ from tests.simulation.scenarios.returning_data import (
     volumes_return_after_the_record_is_lost,
     volumes_return_during_a_restore,
 )
-from tests.simulation.scenarios.undo_moments import a_busy_cluster_is_rolled_back
-from tests.simulation.scenarios.worst_moments import (
-    a_removal_is_in_flight,
-    a_restart_would_cost_the_quorum,
-    a_rollout_is_undone,
-    a_rollout_was_undone,
-    a_stranger_votes,
-    etcd_refuses_to_say_anything,
-    one_is_behind,
-)
+from tests.simulation.scenarios.returning_members import a_partition_heals
+from tests.simulation.scenarios.rollbacks import a_busy_cluster_is_rolled_back
 
 SEEDS_MAX = 2000
 WHERE_FOUND = {
@@ -186,9 +186,9 @@ WHERE_FOUND = {
 }
 
 
-STORIES: Mapping[str, Callable[[Cores], World]] = {
+SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "a_failed_update_is_not_repeated": a_joiner_loses_its_agent,
-    "a_refusal_is_silence": etcd_refuses_to_say_anything,
+    "a_refusal_is_silence": etcd_denies_all_probes,
     "adds_before_the_dead_are_removed": two_are_dead,
     "adds_beside_a_learner": two_are_dead,
     "an_unanswered_launch_is_waited_for": machines_are_lost_with_what_was_launched,
@@ -218,44 +218,44 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "a_reseed_request_accepts_every_loss": data_losses.the_operator_reseeds_beside_a_newer_backup,
     "lost_writes_expire": data_losses.nobody_looks_at_the_lost_writes,
     "trusts_an_old_record": data_losses.an_old_record_returns,
-    "adds_beside_a_disagreement": corruption_moments.a_follower_dies_beside_a_damaged_leader,
-    "backs_up_without_comparing": corruption_moments.a_value_changes_before_a_backup,
-    "compares_only_hashes": corruption_moments.an_idle_member_loses_a_write,
-    "disarms_at_once": corruption_moments.the_alarm_names_a_sound_member,
-    "discards_corrupt_data": corruption_moments.a_value_changes,
-    "forgets_the_marks_without_a_quorum": corruption_moments.only_the_corrupt_member_survives,
-    "never_confirms_a_difference": corruption_moments.a_value_changes,
-    "trusts_the_first_hash": corruption_moments.a_value_changes,
-    "trusts_the_log_of_a_corrupt_leader": corruption_moments.a_corrupt_leader_is_followed,
-    "trusts_the_name_in_the_alarm": corruption_moments.the_alarm_names_a_sound_member,
-    "deletes_the_log_with_a_newer_backup": log_moments.backups_follow_each_other,
-    "every_log_is_too_long": log_moments.nothing_goes_wrong,
-    "goes_on_after_a_gap": log_moments.the_history_is_compacted_meanwhile,
-    "renumbers_what_it_reads": log_moments.the_leader_moves,
-    "reopens_before_the_mark_is_gone": log_moments.the_target_is_away_at_a_reopening,
-    "reseeds_without_the_log": log_moments.the_survivor_lags,
-    "restores_the_snapshot_alone": log_moments.all_data_is_lost,
-    "rounds_moments_down": log_moments.every_second_is_fetched,
-    "rounds_moments_up": log_moments.every_second_is_fetched,
-    "stores_empty_segments_all_the_time": log_moments.nothing_goes_wrong,
-    "checks_only_the_cluster_name": proxy_moments.schedulers_swap_addresses,
-    "believes_a_scheduler_without_a_record": proxy_moments.a_proxy_starts_without_a_record,
-    "follows_only_the_scheduler": proxy_moments.the_cluster_is_replaced_behind_a_firewall,
-    "an_answer_is_service": gray_moments.a_followers_disk_hangs,
-    "restarts_beside_a_stuck_member": gray_moments.a_followers_disk_hangs,
-    "blames_the_leader_for_a_slow_scheduler": gray_moments.the_scheduler_is_starved,
-    "replaces_every_slow_disk": gray_moments.all_disks_are_slow,
-    "acts_after_suspension": plain_moments.a_member_dies_while_zookeeper_is_away,
-    "kicks_the_other_off": plain_moments.a_replaced_scheduler_wakes_up,
-    "reconciles_once": plain_moments.agents_are_slow_to_find_a_new_master,
-    "counts_the_quorum_from_the_target_size": plain_moments.a_third_dies_before_two_are_replaced,
-    "takes_the_volume_that_is_there": plain_moments.the_volume_of_a_removed_member_returns,
-    "never_gives_a_learner_up": plain_moments.a_learner_dies,
-    "accepts_twice": plain_moments.the_master_rejects_a_launch,
-    "the_clock_survives_a_reconnection": plain_moments.the_master_fails_over_while_a_reseed_waits,
+    "adds_beside_a_disagreement": corruption.a_follower_dies_beside_a_damaged_leader,
+    "backs_up_without_comparing": corruption.a_value_changes_before_a_backup,
+    "compares_only_hashes": corruption.an_idle_member_loses_a_write,
+    "disarms_at_once": corruption.the_alarm_names_a_sound_member,
+    "discards_corrupt_data": corruption.a_value_changes,
+    "forgets_the_marks_without_a_quorum": corruption.only_the_corrupt_member_survives,
+    "never_confirms_a_difference": corruption.a_value_changes,
+    "trusts_the_first_hash": corruption.a_value_changes,
+    "trusts_the_log_of_a_corrupt_leader": corruption.a_corrupt_leader_is_followed,
+    "trusts_the_name_in_the_alarm": corruption.the_alarm_names_a_sound_member,
+    "deletes_the_log_with_a_newer_backup": change_log_cases.backups_follow_each_other,
+    "every_log_is_too_long": change_log_cases.nothing_goes_wrong,
+    "goes_on_after_a_gap": change_log_cases.the_history_is_compacted_meanwhile,
+    "renumbers_what_it_reads": change_log_cases.the_leader_moves,
+    "reopens_before_the_mark_is_gone": change_log_cases.the_target_is_away_at_a_reopening,
+    "reseeds_without_the_log": change_log_cases.the_survivor_lags,
+    "restores_the_snapshot_alone": change_log_cases.all_data_is_lost,
+    "rounds_moments_down": change_log_cases.every_second_is_fetched,
+    "rounds_moments_up": change_log_cases.every_second_is_fetched,
+    "stores_empty_segments_all_the_time": change_log_cases.nothing_goes_wrong,
+    "checks_only_the_cluster_name": proxy_discovery.schedulers_swap_addresses,
+    "believes_a_scheduler_without_a_record": proxy_discovery.a_proxy_starts_without_a_record,
+    "follows_only_the_scheduler": proxy_discovery.the_cluster_is_replaced_behind_a_firewall,
+    "an_answer_is_service": slow_members.a_followers_disk_hangs,
+    "restarts_beside_a_stuck_member": slow_members.a_followers_disk_hangs,
+    "blames_the_leader_for_a_slow_scheduler": slow_members.the_scheduler_is_starved,
+    "replaces_every_slow_disk": slow_members.all_disks_are_slow,
+    "acts_after_suspension": simple_failures.a_member_dies_while_zookeeper_is_away,
+    "kicks_the_other_off": simple_failures.a_replaced_scheduler_wakes_up,
+    "reconciles_once": simple_failures.agents_are_slow_to_find_a_new_master,
+    "counts_the_quorum_from_the_target_size": simple_failures.a_third_dies_before_two_are_replaced,
+    "takes_the_volume_that_is_there": simple_failures.the_volume_of_a_removed_member_returns,
+    "never_gives_a_learner_up": simple_failures.a_learner_dies,
+    "accepts_twice": simple_failures.the_master_rejects_a_launch,
+    "the_clock_survives_a_reconnection": simple_failures.the_master_fails_over_while_a_reseed_waits,
     "drops_updates_without_an_agent": a_joiner_loses_its_agent,
-    "forgets_the_change_in_flight": a_removal_is_in_flight,
-    "forgets_voters_added_by_hand": a_stranger_votes,
+    "forgets_the_change_in_flight": a_removal_is_in_progress,
+    "forgets_voters_added_by_hand": a_voter_is_added_by_hand,
     "forgets_voters_outside": the_last_one_outside_is_away,
     "gives_the_next_one_what_was_given_up": a_rollout_was_undone,
     "gives_up_on_a_full_disk": all_disks_are_full,
@@ -277,7 +277,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "forgets_who_was_lost": the_newest_backup_is_damaged,
     "takes_an_undone_rollout_for_a_stopped_one": a_rollout_is_undone,
     "takes_an_unknown_epoch_for_its_own": a_takeover_is_contested,
-    "takes_the_first_survivor": one_is_behind,
+    "takes_the_first_survivor": one_survivor_lags,
     "takes_the_last_outsider_unasked": a_cluster_is_taken_in,
     "takes_the_one_before_unasked": the_newest_backup_is_damaged,
     "takes_the_undo_before_the_stop": a_busy_cluster_is_rolled_back,
@@ -286,23 +286,23 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "what_is_shown_is_all_there_is": a_namesake_is_hidden,
 }
 """The scenario that exposes each bug that random schedules seldom find."""
-STORIES_END_WITHIN = 300.0
+SETTLE_SECONDS = 300.0
 """The time allowed after the last fault: five times what the real code needs in any scenario."""
 
 
-def found(bug: PlantedBug) -> tuple[str, str, str]:
+def find_bug(bug: PlantedBug) -> tuple[str, str, str]:
     """Return where the bug was found, the oracle that found it, and the violation's message."""
-    if bug.name not in STORIES:
-        seed, outcome = found_by_chance(bug)
+    if bug.name not in SCENARIOS:
+        seed, outcome = search_seeds(bug)
         return f"seed {seed}", outcome.oracle, outcome.violation
     try:
-        settle(STORIES[bug.name](bug.cores()), STORIES_END_WITHIN)
+        settle(SCENARIOS[bug.name](bug.cores()), SETTLE_SECONDS)
     except Violation as broken:
         return "its story", broken.oracle, str(broken)
     raise AssertionError(f"{bug.name}: not found in its story")
 
 
-def found_by_chance(bug: PlantedBug) -> tuple[int, Outcome]:
+def search_seeds(bug: PlantedBug) -> tuple[int, Outcome]:
     """Return a seed that finds the bug, and its outcome.  The recorded seed is tried first."""
     cores, known = bug.cores(), WHERE_FOUND.get(bug.name, 0)
     for seed in [known, *(s for s in range(SEEDS_MAX) if s != known)]:
@@ -359,7 +359,7 @@ def _bug_parameters() -> Iterator[Any]:
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("bug", list(_bug_parameters()))
 def test_a_planted_bug_is_found(bug: PlantedBug) -> None:
-    where, oracle, violation = found(bug)
+    where, oracle, violation = find_bug(bug)
     assert oracle in bug.oracles, f"{where}: {violation}"
 
 

@@ -7,14 +7,14 @@ import pytest
 from etcdmesos.simulation.faults.proxy import ProxyRestarted
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
-from tests.simulation.scenarios.proxy_moments import (
+from tests.simulation.scenarios.proxy_discovery import (
     a_proxy_starts_without_a_record,
     behind_a_proxy,
     next_write,
     schedulers_swap_addresses,
     the_cluster_is_replaced_behind_a_firewall,
 )
-from tests.simulation.scenarios.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 RESTART = ProxyRestarted(pick=0, seconds=0.0)
 
@@ -22,9 +22,9 @@ RESTART = ProxyRestarted(pick=0, seconds=0.0)
 @pytest.mark.parametrize("admin_urls", [False, True])
 def test_another_frameworks_scheduler_misleads_no_old_or_new_proxy(admin_urls: bool) -> None:
     world = schedulers_swap_addresses(proxy_has_admin_urls=admin_urls)
-    assert next_write(world) == durable(world).cluster_id
+    assert next_write(world) == saved_record(world).cluster_id
     world.inject(RESTART)
-    assert next_write(world) == durable(world).cluster_id
+    assert next_write(world) == saved_record(world).cluster_id
     assert not world.proxy.staging.member.raft.state.keys
 
 
@@ -33,28 +33,28 @@ def test_a_new_proxy_serves_while_the_scheduler_waits_for_a_rebuild() -> None:
     cluster = next_write(world)
     assert phase(world) != "healthy"
     settle(world)
-    assert durable(world).cluster_id == cluster
+    assert saved_record(world).cluster_id == cluster
 
 
 def test_proxies_keep_the_new_cluster_when_the_record_is_rolled_back_to_the_old() -> None:
     world = behind_a_proxy()
     before_the_reseed = world.records.history[-1]
     lose_data(world, 2)
-    reach(world, lambda: bool(durable(world).reseeds) and phase(world) == "healthy")
+    run_until(world, lambda: bool(saved_record(world).reseeds) and phase(world) == "healthy")
     cluster = next_write(world)
     world.records.restore(before_the_reseed)
     world.run(10.0)
     assert next_write(world) == cluster
     world.inject(RESTART)
-    assert next_write(world) == cluster != durable(world).cluster_id
+    assert next_write(world) == cluster != saved_record(world).cluster_id
 
 
 @pytest.mark.parametrize("restore", [False, True], ids=["reseed", "restore"])
 def test_a_proxy_follows_a_new_cluster_without_the_admin_port(restore: bool) -> None:
     world = the_cluster_is_replaced_behind_a_firewall(restore=restore)
-    assert next_write(world) == durable(world).cluster_id
+    assert next_write(world) == saved_record(world).cluster_id
     assert world.proxy.model.scheduler_failure
-    assert bool(durable(world).restores) is restore
+    assert bool(saved_record(world).restores) is restore
 
 
 def test_a_client_that_keeps_its_connection_is_moved_off_a_frozen_member() -> None:

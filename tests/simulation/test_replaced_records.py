@@ -8,27 +8,33 @@ from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.corruption_moments import a_value_changes
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
+from tests.simulation.scenarios.corruption import a_value_changes
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    phase,
+    run_until,
+    saved_record,
+)
 
 
 def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
     world = a_value_changes()
-    [removed] = durable(world).leftovers
+    [removed] = saved_record(world).leftovers
     for executor in list(world.executors.running):
         executor.kill()
     world.run(30.0)
     world.records.restore(None)
     settle(world, 300.0)
-    assert durable(world).member_of_task(removed.task.id) is not None
+    assert saved_record(world).member_of_task(removed.task.id) is not None
 
 
 def test_the_headline_may_be_unknown_while_the_record_is_outdated() -> None:
     """Clients cannot write, but members that the record does not list might be serving."""
-    world = healthy(None, agents=4, cluster_size=3)
+    world = healthy_cluster(None, agents=4, cluster_size=3)
     earlier = world.records.history[-1]
-    by_name(world)["etcd-1"].kill()
-    reach(world, lambda: "etcd-4" in by_name(world) and phase(world) == "healthy")
+    executors_by_member(world)["etcd-1"].kill()
+    run_until(world, lambda: "etcd-4" in executors_by_member(world) and phase(world) == "healthy")
     world.records.restore(earlier)
     for process in world.etcd.processes:
         process.pause()
@@ -42,7 +48,7 @@ def test_a_new_framework_may_wait_beside_backups_that_need_a_newer_etcd() -> Non
     world = World(Options(seed=5004, elected=False, etcd_version="3.4.23", backup_interval=1800.0))
     world.storage.full = True
     world.start()
-    reach(world, lambda: phase(world) == "healthy" and bool(world.storage.manifests()))
+    run_until(world, lambda: phase(world) == "healthy" and bool(world.storage.manifests()))
     lose_data(world, 3)
     world.run(20.0)
     world.inject(RecordLost(pick=0, seconds=0.0))

@@ -18,7 +18,7 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import durable, healthy, phase, reach
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, phase, run_until, saved_record
 
 WITHIN = 120.0
 FETCHING = 2
@@ -124,15 +124,15 @@ def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> No
 
 
 def test_restore_from_is_not_applied_twice_if_the_target_returns_late() -> None:
-    world = healthy(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
+    world = healthy_cluster(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
     world.run(20.0)
     lose_data(world, 3)
     world.run(60.0)
     world.storage.refusing = True
     world.records.restore(None)
     world.restart_schedulers()
-    reach(world, lambda: phase(world) == "restoring")
+    run_until(world, lambda: phase(world) == "restoring")
     world.storage.refusing = False
     world.run(100.0)
-    assert durable(world).unended_backups
-    assert not durable(world).members
+    assert saved_record(world).unended_backups
+    assert not saved_record(world).members

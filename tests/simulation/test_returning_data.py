@@ -11,19 +11,21 @@ from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios import returning_data as scenarios
+from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 from tests.simulation.scenarios.returning_data import FULL_AGENTS, VOLUMES, mount_all, without_disks
-from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 
 def assert_restarted(world: World) -> None:
     """Assert that the original cluster becomes healthy.  The oracles check its writes."""
     settle(world, 200.0)
-    record = durable(world)
+    record = saved_record(world)
     assert (phase(world), record.recoveries, record.deferred_restore) == ("healthy", [], None)
 
 
 def assert_writes_recoverable(world: World) -> None:
-    reach(world, lambda: any(kept.revision > kept.base for kept in durable(world).leftovers))
+    run_until(
+        world, lambda: any(kept.revision > kept.base for kept in saved_record(world).leftovers)
+    )
 
 
 @pytest.mark.parametrize("options", [{}, {"size": 1}, {"size": 5, **VOLUMES}], ids=str)
@@ -34,9 +36,9 @@ def test_members_restart_when_their_disks_are_mounted(options: dict[str, Any]) -
 def test_the_next_scheduler_keeps_looking_for_data_and_the_phase_stays_lost() -> None:
     world = without_disks()
     world.scheduler.kill()
-    reach(world, lambda: phase(world) == "lost")
+    run_until(world, lambda: phase(world) == "lost")
     world.clock.run_while(lambda: phase(world) == "lost", world.clock.now + 80.0)
-    assert (phase(world), durable(world).members[0].tasks[-1].id) == ("lost", "etcd-1-4")
+    assert (phase(world), saved_record(world).members[0].tasks[-1].id) == ("lost", "etcd-1-4")
     assert_restarted(mount_all(world))
 
 
@@ -59,27 +61,27 @@ def test_a_reseed_looks_for_data_again_before_it_chooses_a_seed(mounted: bool) -
     if mounted:
         assert_restarted(world)
     else:
-        assert [kept.task.id[-2:] for kept in durable(world).leftovers] == ["-3", "-3"]
+        assert [kept.task.id[-2:] for kept in saved_record(world).leftovers] == ["-3", "-3"]
 
 
 def test_a_search_that_finds_no_data_does_not_cancel_the_reseed() -> None:
     """The agents have new IDs, so the members' earlier tasks stay unreachable."""
-    world = scenarios.written_to(**VOLUMES)
+    world = scenarios.cluster_with_writes(**VOLUMES)
     for host in hosts_with_executors(world)[1:]:
         world.mesos.power_off(host)
         world.hosts[host].disk.unmount()
     world.run(25.0)
     for host in world.mesos.agents:
         world.mesos.power_on(host, new_id=True)
-    reach(world, lambda: durable(world).reseed is not None)
-    reach(world, lambda: durable(world).reseed is None)
-    assert durable(world).reseed_count == 1, durable(world).reseed_setback
+    run_until(world, lambda: saved_record(world).reseed is not None)
+    run_until(world, lambda: saved_record(world).reseed is None)
+    assert saved_record(world).reseed_count == 1, saved_record(world).reseed_setback
 
 
 @pytest.mark.parametrize("options", [{}, VOLUMES], ids=str)
 def test_data_that_turns_up_after_a_restore_is_read(options: dict[str, Any]) -> None:
     world = without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     # The searches in this time exceed the three launches that an unreadable leftover gets.
     world.run(130.0)
     assert_writes_recoverable(mount_all(world))
@@ -93,22 +95,22 @@ def test_a_member_that_was_declared_dead_is_read_after_a_restore() -> None:
 def test_a_restore_looks_for_data_again_before_it_destroys_empty_volumes(mounted: bool) -> None:
     world = without_disks(**FULL_AGENTS)
     world.operator.restore()
-    reach(world, lambda: phase(world) == "restoring")
+    run_until(world, lambda: phase(world) == "restoring")
     if mounted:
-        reach(mount_all(world), lambda: phase(world) == "healthy")
+        run_until(mount_all(world), lambda: phase(world) == "healthy")
         assert_restarted(world)
         return
-    reach(world, lambda: durable(world).deferred_restore is not None)
+    run_until(world, lambda: saved_record(world).deferred_restore is not None)
     world.scheduler.kill()
-    reach(world, lambda: bool(durable(world).restores))
+    run_until(world, lambda: bool(saved_record(world).restores))
 
 
 def test_a_restore_requested_during_a_search_for_data_is_deferred() -> None:
     world = without_disks(size=1, backup_interval=1800.0)
-    reach(world, lambda: durable(world).members[0].tasks[-1].id == "etcd-1-3")
+    run_until(world, lambda: saved_record(world).members[0].tasks[-1].id == "etcd-1-3")
     world.operator.restore()
-    reach(world, lambda: durable(world).deferred_restore is not None)
-    reach(world, lambda: bool(durable(world).restores))
+    run_until(world, lambda: saved_record(world).deferred_restore is not None)
+    run_until(world, lambda: bool(saved_record(world).restores))
 
 
 def test_the_operator_cancels_a_restore_when_the_data_is_back() -> None:

@@ -101,12 +101,12 @@ REGRESSIONS = {
 """Seeds that once found a bug, with a description of that bug."""
 
 
-ASK_ALL = (152, 49, 53, 46, 35, 25, 57, 13)
+COVERING_SEEDS = (152, 49, 53, 46, 35, 25, 57, 13)
 """Seeds that together run every oracle, and are tried first.
 
 Seed 152 has the rare case of two clusters that serve at once.
 """
-SEEDS_MOST = 300
+MAX_SEEDS = 300
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -122,7 +122,7 @@ def test_recorded_schedules_keep_every_invariant(seed: int) -> None:
 @pytest.mark.timeout(1200)
 def test_every_oracle_runs_in_some_schedule() -> None:
     report = Report()
-    for seed in (*ASK_ALL, *range(SEEDS_MOST)):
+    for seed in (*COVERING_SEEDS, *range(MAX_SEEDS)):
         report.add(schedule.run(draw(seed, registered())))
         if all(report.checks.values()):
             break

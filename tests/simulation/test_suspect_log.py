@@ -7,9 +7,14 @@ import pytest
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.simulation.schedule import settle
-from tests.simulation.scenarios import corruption_moments as scenarios
-from tests.simulation.scenarios.log_moments import followed
-from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios import corruption as scenarios
+from tests.simulation.scenarios.change_log_cases import cluster_with_change_log
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    phase,
+    run_until,
+    saved_record,
+)
 
 
 def has_marks(world):
@@ -26,9 +31,9 @@ def test_a_suspect_log_is_read_again_and_a_new_backup_is_taken():
 
 
 def test_a_corrupt_member_that_was_not_watched_leaves_the_log_alone():
-    world = followed(compare_interval=20.0)
+    world = cluster_with_change_log(compare_interval=20.0)
     scenarios.damage(next(one for one in world.etcd.processes if one.raft.leadership is None))
-    scenarios.until_marked(world)
+    scenarios.run_until_marked_corrupt(world)
     settle(world, 300.0)
     assert not has_marks(world)
 
@@ -37,7 +42,7 @@ def test_a_corrupt_member_that_was_not_watched_leaves_the_log_alone():
 def test_the_next_scheduler_marks_the_log_as_suspect(found):
     world = scenarios.a_wrong_history_is_stored()
     if found:
-        scenarios.until_marked(world)
+        scenarios.run_until_marked_corrupt(world)
     assert not has_marks(world)
     world.scheduler.kill()
     world.run(120.0)
@@ -48,16 +53,16 @@ def test_the_next_scheduler_marks_the_log_as_suspect(found):
 
 def test_the_log_is_marked_if_the_leader_dies_after_one_difference():
     world = scenarios.a_wrong_history_is_stored()
-    reach(world, lambda: world.scheduler.model.comparison.last_result.differing)
+    run_until(world, lambda: world.scheduler.model.comparison.last_result.differing)
     [leader] = world.scheduler.model.comparison.last_result.differing
-    by_name(world)[leader].kill()
+    executors_by_member(world)[leader].kill()
     world.run(120.0)
     assert has_marks(world)
     scenarios.fetch_every_revision(world)
 
 
 def recovered_keys(world):
-    reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
+    run_until(world, lambda: saved_record(world).generation > 1 and phase(world) == "healthy")
     return world.observer.damage.damaged_voters()[0].raft.state.keys
 
 
@@ -65,16 +70,22 @@ def recovered_keys(world):
 @pytest.mark.parametrize("survivors", [0, 1], ids=["restore", "reseed"])
 def test_a_recovery_skips_the_suspect_log(survivors, full):
     """The survivor is older than the damage, so only the log could extend it."""
-    world = followed(compare_interval=60.0, cluster_size=5, agents=6, ping_timeout=600.0)
+    world = cluster_with_change_log(
+        compare_interval=60.0, cluster_size=5, agents=6, ping_timeout=600.0
+    )
     world.run(40.0)
-    lagging, *others = sorted(by_name(world).values(), key=lambda e: bool(e.etcd.raft.leadership))
+    lagging, *others = sorted(
+        executors_by_member(world).values(), key=lambda e: bool(e.etcd.raft.leadership)
+    )
     for other in others:
         world.network.cut(lagging.container.host.name, other.container.host.name)
     world.operator.pause(300)
     scenarios.the_leader_loses_a_write(world)
-    scenarios.until_marked(world)
+    scenarios.run_until_marked_corrupt(world)
     world.storage.full = full
-    reach(world, lambda: has_marks(world) or (full and world.scheduler.model.follower.discarded))
+    run_until(
+        world, lambda: has_marks(world) or (full and world.scheduler.model.follower.discarded)
+    )
     history = dict(others[0].etcd.raft.state.keys)
     for executor in (lagging, *others)[survivors:]:
         executor.container.host.disk.delete(executor.etcd.options.data_directory)

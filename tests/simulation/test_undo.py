@@ -11,16 +11,16 @@ from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.base import on_executor_command
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.undo_moments import (
+from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
+from tests.simulation.scenarios.rollbacks import (
     a_busy_cluster_is_rolled_back,
     busy_cluster,
     roll_back,
 )
-from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 
 def assert_serves_the_first_clusters_writes(world: World) -> None:
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     first = next(iter(world.ledger.data.clusters))
     written = {key for key, write in world.ledger.acknowledged.items() if write.cluster == first}
     assert written
@@ -28,8 +28,8 @@ def assert_serves_the_first_clusters_writes(world: World) -> None:
 
 
 def assert_undo_is_complete(world: World) -> None:
-    reach(world, lambda: phase(world) == "healthy")
-    (restored,) = durable(world).restores
+    run_until(world, lambda: phase(world) == "healthy")
+    (restored,) = saved_record(world).restores
     assert "may lack" not in describe_restore(restored)
     (undo,) = (backup for backup in world.storage.manifests() if backup.name == restored.before)
     assert purpose(undo) == {"reason": "before restore", "undo": True}
@@ -58,12 +58,12 @@ def test_the_undo_has_every_acknowledged_write(options) -> None:
 
 def test_the_next_scheduler_completes_the_undo() -> None:
     world = busy_cluster()
-    epoch = durable(world).epoch
+    epoch = saved_record(world).epoch
     world.scheduler.crash_before(
         lambda command: isinstance(command, VerifyBackup) and command.manifest.survivor
     )
     roll_back(world)
-    assert durable(world).epoch > epoch
+    assert saved_record(world).epoch > epoch
     assert_undo_is_complete(world)
 
 
@@ -71,7 +71,7 @@ def test_the_rollback_is_abandoned_if_the_target_rejects_the_last_writes() -> No
     world = busy_cluster()
     on_executor_command(world, orders.Hold, lambda _: setattr(world.storage, "full", True))
     roll_back(world)
-    assert not durable(world).restores
+    assert not saved_record(world).restores
     assert_serves_the_first_clusters_writes(world)
 
 
@@ -81,7 +81,7 @@ def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
     for executor in list(world.executors.running)[:2]:
         on_executor_command(world, orders.Hold, lambda _, executor=executor: executor.kill())
     roll_back(world)
-    assert not durable(world).restores
+    assert not saved_record(world).restores
     assert_serves_the_first_clusters_writes(world)
 
 
@@ -97,8 +97,8 @@ def test_a_cluster_that_is_lost_during_a_rollback_is_restored_from_the_undo() ->
 
     on_executor_command(world, orders.FetchBackup, lose_all_members)
     roll_back(world)
-    reach(world, lambda: bool(durable(world).restores))
-    assert not durable(world).restores[-1].by_operator
+    run_until(world, lambda: bool(saved_record(world).restores))
+    assert not saved_record(world).restores[-1].by_operator
     assert_serves_the_first_clusters_writes(world)
 
 
@@ -127,6 +127,6 @@ def test_the_result_says_what_the_undo_may_lack_if_no_data_can_be_copied() -> No
     fail_the_first_copy(world, until=orders.FetchBackup)
     roll_back(world)
     world.run(2.0)
-    (restored,) = durable(world).restores
+    (restored,) = saved_record(world).restores
     revision = world.storage.snapshots()[restored.before].revision
     assert f"the undo may lack writes after revision {revision}," in describe_restore(restored)

@@ -21,12 +21,17 @@ from etcdmesos.simulation.oracles.writes import liveness_problem
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.address_moments import (
+from tests.simulation.scenarios.address_changes import (
+    cluster_with_writes,
     readdress,
     the_newest_copies_are_readdressed,
-    written_to,
 )
-from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    phase,
+    run_until,
+    saved_record,
+)
 
 AT_ONCE = 50.0
 """Seconds: far less than -reseed-timeout."""
@@ -51,10 +56,10 @@ def status(world: World) -> str:
 def test_a_readdressed_majority_is_reseeded_at_once(
     size: int, count: int, new_ids: bool, options: dict[str, Any]
 ) -> None:
-    world = written_to(size, **options)
+    world = cluster_with_writes(size, **options)
     readdress(world, count, new_ids=new_ids)
     world.run(AT_ONCE)
-    assert [reseed.proven for reseed in durable(world).reseeds] == [True], status(world)
+    assert [reseed.proven for reseed in saved_record(world).reseeds] == [True], status(world)
     settle(world, 300.0)
     assert phase(world) == "healthy"
 
@@ -62,31 +67,33 @@ def test_a_readdressed_majority_is_reseeded_at_once(
 def test_the_newest_copy_becomes_the_seed_although_its_address_changed() -> None:
     world = the_newest_copies_are_readdressed()
     settle(world, 300.0)
-    seed = durable(world).member(durable(world).reseeds[0].member)
+    seed = saved_record(world).member(saved_record(world).reseeds[0].member)
     assert seed is not None
     assert seed.host != seed.hostname
 
 
 def test_a_readdressed_minority_is_replaced_at_once() -> None:
-    world = written_to(3)
+    world = cluster_with_writes(3)
     readdress(world, 1)
     world.run(AT_ONCE)
-    assert (phase(world), durable(world).generation) == ("healthy", 1)
+    assert (phase(world), saved_record(world).generation) == ("healthy", 1)
 
 
 def test_without_auto_reseed_the_next_scheduler_names_the_addresses() -> None:
-    world = written_to(3, auto_reseed=False)
+    world = cluster_with_writes(3, auto_reseed=False)
     readdress(world, 2)
     world.run(AT_ONCE)
     world.restart_schedulers()
     world.run(300.0)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1
     assert status(world).count("its address changed") == 2
     assert "resources" not in status(world)
 
 
 def test_a_rebuilt_record_without_backups_waits_for_the_operators_reseed() -> None:
-    world = written_to(3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0)
+    world = cluster_with_writes(
+        3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0
+    )
     world.storage.bare = True
     world.inject(RecordLost(pick=0, seconds=0.0))
     world.run(30.0)
@@ -97,39 +104,39 @@ def test_a_rebuilt_record_without_backups_waits_for_the_operators_reseed() -> No
     assert not liveness_problem(settled, model)
     assert "allows a reseed" in liveness_problem(evolve(settled, operator=True), model)
     world.operator.reseed()
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
 
 
 def test_a_machine_that_is_still_off_is_awaited() -> None:
-    world = written_to(3)
+    world = cluster_with_writes(3)
     late = hosts_with_executors(world)[0]
     readdress(world, 2)
     world.mesos.power_off(late)
     world.run(2 * AT_ONCE)
-    assert durable(world).attempted_generation == 1
+    assert saved_record(world).attempted_generation == 1
     world.mesos.power_on(late)
     world.run(AT_ONCE)
-    assert durable(world).reseed_count == 1, status(world)
+    assert saved_record(world).reseed_count == 1, status(world)
 
 
 def test_former_members_are_read_at_their_new_addresses() -> None:
-    world = written_to(3, reseed_timeout=20.0)
+    world = cluster_with_writes(3, reseed_timeout=20.0)
     world.inject(AddressesChanged(pick=3, seconds=100.0))
-    reach(world, lambda: len(durable(world).leftovers) == 2)
-    reach(world, lambda: all(leftover.revision for leftover in durable(world).leftovers))
+    run_until(world, lambda: len(saved_record(world).leftovers) == 2)
+    run_until(world, lambda: all(leftover.revision for leftover in saved_record(world).leftovers))
     settle(world, 300.0)
 
 
 @pytest.mark.parametrize("lost_after", [0.0, 12.0])
 def test_a_rebuilt_record_knows_the_new_addresses(lost_after: float) -> None:
     """The record is lost while the machines are off, or when tasks already hold their data."""
-    world = written_to(3, volume_size=1024.0)
+    world = cluster_with_writes(3, volume_size=1024.0)
     readdress(world, 3)
     world.run(lost_after)
     world.inject(RecordLost(pick=0, seconds=0.0))
     world.run(AT_ONCE)
     settle(world, 400.0)
-    assert (phase(world), durable(world).reseed_count) == ("healthy", 1)
+    assert (phase(world), saved_record(world).reseed_count) == ("healthy", 1)
 
 
 @pytest.mark.parametrize("victim", ["scheduler", "executor", "disk"])
@@ -137,7 +144,7 @@ def test_a_rebuilt_record_knows_the_new_addresses(lost_after: float) -> None:
 def test_an_interrupted_reseed_finishes_at_the_new_address(
     command: type[orders.Order], victim: str
 ) -> None:
-    world = written_to(1)
+    world = cluster_with_writes(1)
     on_executor_command(
         world,
         command,
@@ -146,24 +153,24 @@ def test_an_interrupted_reseed_finishes_at_the_new_address(
     readdress(world, 1)
     world.run(AT_ONCE)
     settle(world, 900.0)
-    assert (phase(world), durable(world).reseed_count) == ("healthy", 1)
+    assert (phase(world), saved_record(world).reseed_count) == ("healthy", 1)
 
 
 def test_a_finished_restart_does_not_delay_a_reseed() -> None:
-    world = written_to(3)
-    by_name(world)["etcd-3"].kill()
+    world = cluster_with_writes(3)
+    executors_by_member(world)["etcd-3"].kill()
     world.run(20.0)
     assert phase(world) == "healthy"
     lose_data(world, 2)
     world.run(AT_ONCE)
-    assert [reseed.member for reseed in durable(world).reseeds] == ["etcd-3"], status(world)
+    assert [reseed.member for reseed in saved_record(world).reseeds] == ["etcd-3"], status(world)
 
 
 def test_a_restarted_member_does_not_wait_for_resources() -> None:
-    world = written_to(3)
+    world = cluster_with_writes(3)
     first, *_ = machines = hosts_with_executors(world)
     for machine in machines:
         world.mesos.power_off(machine)
     world.mesos.power_on(first)
-    reach(world, lambda: "waiting for a quorum" in status(world))
+    run_until(world, lambda: "waiting for a quorum" in status(world))
     assert "resources" not in status(world)

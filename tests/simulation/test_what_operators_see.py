@@ -22,14 +22,14 @@ from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
-from tests.simulation.scenarios.worst_moments import REDUCED_CPUS, phase, reach
-from tests.simulation.test_history import ToldWorld
+from tests.simulation.scenarios.quorum_risks import REDUCED_CPUS, phase, run_until
+from tests.simulation.test_history import WorldWithHistory
 
 PROBE = 3.0
 """Seconds: the interval of the probes, and the client's pause between two writes."""
 
 
-class Watched(ToldWorld):
+class Watched(WorldWithHistory):
     """A healthy cluster with a client that writes twice a second."""
 
     def __init__(self, folder, **options):
@@ -257,7 +257,7 @@ def restart_two(world):
 
 def roll_out(world):
     world.restart_schedulers(cpus=REDUCED_CPUS)
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     world.scheduler.post(RolloutAsked(number=1, action="start"))
 
 

@@ -57,7 +57,7 @@ def workers_for(cores, memory):
 
 
 @cache
-def stays_together(file: str) -> str:
+def unit_of_file(file: str) -> str:
     """Return the unit that all tests of `file` belong to, or "" if each is its own unit."""
     text = (TESTS.parent / file).read_text(encoding="utf-8")
     if "real_swift" in text or "backups.places" in text:
@@ -71,7 +71,7 @@ def stays_together(file: str) -> str:
 
 def unit(test: str) -> str:
     """Return the name of the test's unit, which is several files, one file, or the test alone."""
-    return stays_together(test.partition("::")[0]) or test
+    return unit_of_file(test.partition("::")[0]) or test
 
 
 @cache

@@ -52,7 +52,7 @@ def binary(version: str, name: str = "etcd") -> Path:
     return path
 
 
-def of_make_run() -> str:
+def make_run_version() -> str:
     """Return the version of the etcd that `make run` uses, which may be a substitute."""
     return "default" if (STORE / "default").exists() else VERSIONS[-1]
 

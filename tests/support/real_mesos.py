@@ -27,14 +27,14 @@ from tests.support.free_ports import block_of_ports, free_port
 LIBRARY = Path(os.environ.get("ETCD_MESOS_TEST_MESOS", PROJECT / ".cache" / "mesos"))
 
 
-def here() -> bool:
+def is_installed() -> bool:
     """Return whether Apache Mesos has been downloaded."""
     return (LIBRARY / "libmesos.so").exists()
 
 
 def require() -> None:
     """Skip the test if Apache Mesos is missing.  In CI on x86-64, fail it instead."""
-    if here():
+    if is_installed():
         return
     if platform.machine() != "x86_64":
         pytest.skip("Apache Mesos is available only for x86-64")

@@ -26,7 +26,7 @@ TOKEN = "Bearer planted-http-secret"
 UPLOAD_TOKEN = "Bearer planted-upload-secret"
 USER = "etcd"
 BLOCK = 64 * 1024
-WITHIN = 90.0
+MAX_STALL_SECONDS = 90.0
 """The longest stall, which is longer than any test waits for its effect."""
 
 
@@ -69,7 +69,7 @@ class Faults:
         return re.sub(r"\.\w+\.tmp$", "", path).endswith(self.suffix)
 
 
-class Cut(Exception):
+class DropConnection(Exception):
     """Raised to close the connection without a response."""
 
 
@@ -93,7 +93,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_DELETE(self) -> None:
         if self.allowed(TOKEN):
             if self.server.faults.stall_deleting:
-                self.server.faults.free.wait(WITHIN)
+                self.server.faults.free.wait(MAX_STALL_SECONDS)
             self.file().unlink(missing_ok=True)
             self.say(204)
 
@@ -121,7 +121,7 @@ class Handler(BaseHTTPRequestHandler):
         try:
             length = int(self.headers["Content-Length"])
             stored = self.store(length, faults if faulty else Faults())
-        except (Cut, ConnectionError):
+        except (DropConnection, ConnectionError):
             self.close_connection = True
             return
         if stored:
@@ -135,18 +135,18 @@ class Handler(BaseHTTPRequestHandler):
         with partial.open("wb") as stream:
             while received < length:
                 if 0 <= faults.stall_after <= received:
-                    faults.free.wait(WITHIN)
-                    raise Cut
+                    faults.free.wait(MAX_STALL_SECONDS)
+                    raise DropConnection
                 if 0 <= faults.cut_after <= received:
                     self.connection.shutdown(socket.SHUT_RDWR)
-                    raise Cut
+                    raise DropConnection
                 if 0 <= faults.full_after <= received:
                     self.close_connection = True
                     self.say(507)
                     return False
                 block = self.rfile.read(min(BLOCK, length - received))
                 if not block:
-                    raise Cut
+                    raise DropConnection
                 received += len(block)
                 stream.write(block)
             if faults.truncate_to >= 0:
@@ -165,7 +165,7 @@ class Handler(BaseHTTPRequestHandler):
             self.say(faults.withhold)
             return
         if faults.stall_reading and faulty:
-            faults.free.wait(WITHIN)
+            faults.free.wait(MAX_STALL_SECONDS)
             self.close_connection = True
             return
         size = self.file().stat().st_size

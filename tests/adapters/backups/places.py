@@ -84,15 +84,17 @@ def snapshot_like(size: int) -> bytes:
     return data + hashlib.sha256(data).digest()
 
 
-def send(way: UploadTarget, content: bytes) -> tuple[str, ...]:
+def send(upload_target: UploadTarget, content: bytes) -> tuple[str, ...]:
     """Upload `content` as an executor does, and return the ETags of the parts."""
-    if way.means is Means.FILE:
-        Path(way.parts[0]).write_bytes(content)
+    if upload_target.means is Means.FILE:
+        Path(upload_target.parts[0]).write_bytes(content)
         return ()
     tags = []
-    for url in way.parts:
-        part, content = content[: way.part_bytes], content[way.part_bytes :]
-        with request("PUT", url, headers=way.headers, body=part, limits=LIMITS) as response:
+    for url in upload_target.parts:
+        part, content = content[: upload_target.part_bytes], content[upload_target.part_bytes :]
+        with request(
+            "PUT", url, headers=upload_target.headers, body=part, limits=LIMITS
+        ) as response:
             assert response.status in (200, 201), response.body(10_000)
             tags.append(response.headers.get("etag", ""))
         if not content:

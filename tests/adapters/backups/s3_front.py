@@ -26,7 +26,7 @@ SLOW_DOWN = "Please reduce your request rate."
 
 
 @frozen
-class Asked:
+class IamRequest:
     """One request, as IAM sees it."""
 
     action: str
@@ -35,7 +35,7 @@ class Asked:
 
 
 @define
-class Ways:
+class Quirks:
     """The ways in which the proxy differs from its backend.  All are off by default."""
 
     object_lock: bool = False
@@ -50,7 +50,7 @@ class Ways:
     """There is no request that deletes several objects."""
     append_only: bool = False
     """Objects cannot be deleted."""
-    asked: list[Asked] = field(factory=list)
+    asked: list[IamRequest] = field(factory=list)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -97,10 +97,10 @@ class Handler(BaseHTTPRequestHandler):
                 time.sleep(quirks.completing)
             self.pass_on(body, query)
 
-    def asked(self, query: dict[str, list[str]], body: bytes) -> Asked:
+    def asked(self, query: dict[str, list[str]], body: bytes) -> IamRequest:
         """Return the permission that this request needs (see AWS, Actions for Amazon S3)."""
         if "delete" in query:
-            return Asked("s3:DeleteObject", re.findall("<Key>(.*?)</Key>", body.decode())[0])
+            return IamRequest("s3:DeleteObject", re.findall("<Key>(.*?)</Key>", body.decode())[0])
         _, _, key = unquote(urlsplit(self.path).path).lstrip("/").partition("/")
         list_action = "ListBucketMultipartUploads" if "uploads" in query else "ListBucket"
         delete_action = "AbortMultipartUpload" if "uploadId" in query else "DeleteObject"
@@ -110,7 +110,7 @@ class Handler(BaseHTTPRequestHandler):
             "POST": "PutObject",
             "DELETE": delete_action,
         }[self.command]
-        return Asked(f"s3:{action}", key or query.get("prefix", [""])[0])
+        return IamRequest(f"s3:{action}", key or query.get("prefix", [""])[0])
 
     def has_checksum(self) -> bool:
         return any(re.match(r"(?i)content-md5|x-amz-checksum-", name) for name in self.headers)
@@ -137,8 +137,12 @@ class Handler(BaseHTTPRequestHandler):
             self.refuse(403, "AccessDenied", "Access Denied")
             return
         if self.command == "GET" and "uploads" in query:
-            content = only_of(content, query.get("prefix", [""])[0])
-        headers = {name: value for name, value in response.getheaders() if name.lower() in KEPT}
+            content = filter_uploads(content, query.get("prefix", [""])[0])
+        headers = {
+            name: value
+            for name, value in response.getheaders()
+            if name.lower() in FORWARDED_HEADERS
+        }
         self.answer(response.status, headers, content)
 
     def answer(self, status: int, headers: dict[str, str], body: bytes) -> None:
@@ -151,10 +155,10 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-KEPT = ("etag", "content-type")
+FORWARDED_HEADERS = ("etag", "content-type")
 
 
-def only_of(listing: bytes, key: str) -> bytes:
+def filter_uploads(listing: bytes, key: str) -> bytes:
     """Reduce a listing of multipart uploads to those of exactly `key`, as MinIO does."""
     root = ElementTree.fromstring(listing)  # noqa: S314 - our own server's
     for upload in root.findall("{*}Upload"):
@@ -169,7 +173,7 @@ class S3Front(QuietServer):
     def __init__(self, behind: str) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.behind = behind
-        self.ways = Ways()
+        self.ways = Quirks()
 
     @property
     def endpoint(self) -> str:

@@ -37,7 +37,7 @@ from etcdmesos.statemachine.step import CommandDone, CommandFailed, Event
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.adapters.backups.places import CLUSTER, LIMITS, PLACES, access, snapshot_like, target_of
 from tests.adapters.backups.test_targets import NOW, ORIGIN, content, manifest
-from tests.adapters.restore.lending import Backups, Scheduler, fetch_of, fetched
+from tests.adapters.restore.restore_harness import Backups, Scheduler, fetch_command, fetched
 from tests.support.age_keys import Key
 
 pytestmark = pytest.mark.real
@@ -87,8 +87,8 @@ class Stand:
         assert self.backing_up.asks(asked) == CommandDone(command=asked)
 
     def restore(self, sandbox: Path) -> bytes:
-        lent = self.restoring.lends(self.restoring.sound())
-        return (sandbox / fetched(fetch_of(lent), sandbox).path).read_bytes()
+        lent = self.restoring.publish(self.restoring.sound())
+        return (sandbox / fetched(fetch_command(lent), sandbox).path).read_bytes()
 
 
 @contextlib.contextmanager
@@ -294,9 +294,11 @@ def test_no_plaintext_passes_between_executor_and_scheduler(folder: Target, tmp_
             send(with_url(prepared, prepared.way.parts[0].replace(f":{here.port}/", f":{port}/")))
         assert isinstance(here.verify(prepared), BackupVerified)
         here.private.append(KEY.private)
-        lent = here.restoring.lends(here.restoring.sound())
+        lent = here.restoring.publish(here.restoring.sound())
         with recorded(here.port) as (port, down):
-            fetched(fetch_of(lent, url=lent.url.replace(f":{here.port}/", f":{port}/")), tmp_path)
+            fetched(
+                fetch_command(lent, url=lent.url.replace(f":{here.port}/", f":{port}/")), tmp_path
+            )
     for seen in (up, down):
         assert len(seen) > len(SNAPSHOT)
         assert PLAINTEXT not in seen

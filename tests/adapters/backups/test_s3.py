@@ -20,7 +20,7 @@ from etcdmesos.protocol.orders import UploadTarget
 from tests.adapters.backups.places import CLUSTER, LIMITS, access, snapshot_like, target_of
 from tests.adapters.backups.places import with_a_bucket as store
 from tests.adapters.backups.s3_front import NO_CHECKSUM, S3Front, s3_front
-from tests.adapters.restore.lending import Backups
+from tests.adapters.restore.restore_harness import Backups
 from tests.support.real_swift import BUCKET, KEY, SECRET
 
 pytestmark = pytest.mark.real

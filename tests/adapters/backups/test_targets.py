@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.events import BackupDamaged
 from tests.adapters.backups.peers import TOKEN, file_server
 from tests.adapters.backups.places import CLUSTER, PLACES, access, send, snapshot_like, target_of
 from tests.adapters.etcd.peers import answering, peer
-from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
 from tests.support.free_ports import free_port
 from tests.support.real_swift import BUCKET, KEY
 
@@ -318,7 +318,7 @@ def test_a_restore_delivers_the_uploaded_bytes_and_rejects_a_truncated_backup(
         assert here.sound(Source(name=older.name)).sha256 == older.sha256
         point = here.sound()
         assert (point.name, point.revision, point.size) == (newest.name, 9, len(sent))
-        saved = fetched(fetch_of(here.lends(point)), tmp_path)
+        saved = fetched(fetch_command(here.publish(point)), tmp_path)
         assert (tmp_path / saved.path).read_bytes() == sent
         way = target.prepare_upload(f"{newest.name}.db", size=len(sent), seconds=60.0)
         target.finish(f"{newest.name}.db", way, send(way, sent[:-100]))

@@ -10,8 +10,8 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import StreamEnded
 
-GOOD = {"grpc-status": "0", "grpc-message": ""}
-CHUNK = 16 * 1024
+OK_TRAILERS = {"grpc-status": "0", "grpc-message": ""}
+MAX_FRAME_BYTES = 16 * 1024
 
 
 @frozen(kw_only=True)
@@ -20,7 +20,7 @@ class Answer:
 
     headers: Mapping[str, str] = {":status": "200", "content-type": "application/grpc"}
     data: Iterable[bytes]
-    trailers: Mapping[str, str] | None = field(factory=lambda: dict(GOOD))
+    trailers: Mapping[str, str] | None = field(factory=lambda: dict(OK_TRAILERS))
     """The gRPC trailers.  With None, the stream is never completed."""
     stays: bool = False
     """Whether the server keeps the connection open after sending."""
@@ -73,6 +73,6 @@ def _send(connection: socket.socket, http2: H2Connection, data: bytes) -> None:
     while data:
         while not (window := http2.local_flow_control_window(1)):
             _receive_events(connection, http2)
-        chunk, data = data[: min(window, CHUNK)], data[min(window, CHUNK) :]
+        chunk, data = data[: min(window, MAX_FRAME_BYTES)], data[min(window, MAX_FRAME_BYTES) :]
         http2.send_data(1, chunk)
         connection.sendall(http2.data_to_send())

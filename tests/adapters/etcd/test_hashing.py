@@ -12,7 +12,7 @@ from etcdmesos.adapters.etcd.port import EtcdHashing
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import HashData, HashMembers
 from etcdmesos.etcd.hashes import compare
-from tests.end_to_end.json_api import call, coded, put
+from tests.end_to_end.json_api import call, put, to_base64
 from tests.support.damage import overwrite
 from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
 from tests.support.waiting import until
@@ -71,8 +71,8 @@ def test_hashes_reveal_missing_writes_when_idle_compacted_and_busy(cluster):
     database = damaged.folder / "data/member/snap/db"
     put(url, "account", "balance=1000")
     overwrite(database, b"balance=1000", b"balance=9000")
-    unchanged = {"key": coded("account"), "target": "VALUE", "value": coded("balance=1000")}
-    order = {"compare": [unchanged], "success": [{"request_put": {"key": coded("order")}}]}
+    unchanged = {"key": to_base64("account"), "target": "VALUE", "value": to_base64("balance=1000")}
+    order = {"compare": [unchanged], "success": [{"request_put": {"key": to_base64("order")}}]}
 
     def lacks_writes():
         call(url, "/v3/kv/txn", order)
@@ -118,12 +118,12 @@ def test_hashing_skips_members_whose_writes_it_would_block_too_long(cluster):
 def test_members_never_differ_while_a_client_deletes_and_compacts(cluster):
     """Some compactions leave no key, and then etcd also hashes what it has yet to delete."""
     url, done, compactions = cluster.members[0].client_url, threading.Event(), []
-    every = {"key": coded("k"), "range_end": coded("l")}
+    every = {"key": to_base64("k"), "range_end": to_base64("l")}
 
     def churn():
         while not done.is_set():
             for batch in range(12):
-                puts = [{"request_put": {"key": coded(f"k{batch}-{n}")}} for n in range(120)]
+                puts = [{"request_put": {"key": to_base64(f"k{batch}-{n}")}} for n in range(120)]
                 call(url, "/v3/kv/txn", {"success": puts})
             revision = call(url, "/v3/kv/deleterange", every)["header"]["revision"]
             call(url, "/v3/kv/compaction", {"revision": revision})

@@ -12,7 +12,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.config.target import source_access
 from tests.adapters.backups.places import CLUSTER, PLACES, access, snapshot_like, target_of
-from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
 from tests.cli.scheduler_setups import config_of
 
 SENT = snapshot_like(300_000)
@@ -37,7 +37,7 @@ def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path)
             assert (named.name, named.sha256) == (f"{folder}/{older.name}", older.sha256)
             newest = here.sound(Source.parse(f"{folder}/latest", "", "mine"))
             assert (newest.name, newest.revision) == (f"{folder}/{newer.name}", 9)
-            saved = fetched(fetch_of(here.lends(newest)), tmp_path)
+            saved = fetched(fetch_command(here.publish(newest)), tmp_path)
             assert (tmp_path / saved.path).read_bytes() == SENT
             backups.target.write(f"{newer.name}.db", SENT[:-100])
             damaged = here.checks(Source(name=f"{folder}/latest"))

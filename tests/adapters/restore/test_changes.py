@@ -30,7 +30,7 @@ from etcdmesos.statemachine.step import Command, Event
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd_files.test_rewrite import LAST, put
 from tests.adapters.etcd_files.test_rewrite import snapshot as snapshot
-from tests.adapters.restore.lending import Backups, served
+from tests.adapters.restore.restore_harness import Backups, served
 from tests.executor.reseeds import extend
 from tests.support.waiting import LIMIT
 

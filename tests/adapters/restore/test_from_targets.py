@@ -24,7 +24,14 @@ from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.statemachine.step import CommandFailed
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_server
 from tests.adapters.backups.places import CLUSTER, access, snapshot_like, target_of
-from tests.adapters.restore.lending import ORIGIN, Backups, Scheduler, fetch_of, fetched, scheduler
+from tests.adapters.restore.restore_harness import (
+    ORIGIN,
+    Backups,
+    Scheduler,
+    fetch_command,
+    fetched,
+    scheduler,
+)
 
 CONTENT = snapshot_like(3_000_000)
 
@@ -120,14 +127,14 @@ def test_a_download_url_is_invalid_once_expired_or_replaced(
 ) -> None:
     backups_at(server).add(CONTENT)
     point = here.sound()
-    first = here.lends(point)
-    second = here.lends(point)
+    first = here.publish(point)
+    second = here.publish(point)
     for url in (first.url, second.url[:-1] + ("a" if second.url[-1] != "a" else "b")):
         with pytest.raises(SandboxError, match="404"):
-            fetched(fetch_of(first, url=url), tmp_path)
-    assert fetched(fetch_of(second), tmp_path).size == len(CONTENT)
+            fetched(fetch_command(first, url=url), tmp_path)
+    assert fetched(fetch_command(second), tmp_path).size == len(CONTENT)
     with pytest.raises(SandboxError, match="404"):
-        fetched(fetch_of(here.lends(point, seconds=0.0)), tmp_path)
+        fetched(fetch_command(here.publish(point, seconds=0.0)), tmp_path)
 
 
 @pytest.mark.usefixtures("quick_retries")
@@ -136,18 +143,18 @@ def test_a_download_url_is_invalid_after_a_complete_fetch_or_unpublishing(
 ) -> None:
     """An interrupted download may be retried."""
     backups_at(server).add(CONTENT)
-    lent = here.lends(here.sound())
+    lent = here.publish(here.sound())
     server.faults.cut_reading_after = 1_000_000
     with pytest.raises(SandboxError, match="ends after"):
-        fetched(fetch_of(lent), tmp_path)
+        fetched(fetch_command(lent), tmp_path)
     server.faults.heal()
-    assert fetched(fetch_of(lent), tmp_path).size == len(CONTENT)
+    assert fetched(fetch_command(lent), tmp_path).size == len(CONTENT)
     with pytest.raises(SandboxError, match="404"):
-        fetched(fetch_of(lent), tmp_path)
-    another = here.lends(here.sound())
+        fetched(fetch_command(lent), tmp_path)
+    another = here.publish(here.sound())
     here.asks(UnpublishSnapshot())
     with pytest.raises(SandboxError, match="404"):
-        fetched(fetch_of(another), tmp_path)
+        fetched(fetch_command(another), tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -162,9 +169,9 @@ def test_a_download_with_a_wrong_size_or_hash_leaves_no_file(
     server: FileServer, here: Scheduler, tmp_path: Path, changes: dict[str, object], says: str
 ) -> None:
     backups_at(server).add(CONTENT)
-    lent = here.lends(here.sound())
+    lent = here.publish(here.sound())
     with pytest.raises(SandboxError, match=says) as caught:
-        fetched(fetch_of(lent, **changes), tmp_path)
+        fetched(fetch_command(lent, **changes), tmp_path)
     assert lent.url not in str(caught.value)
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
@@ -177,14 +184,14 @@ def test_a_broken_or_stalled_target_fails_the_fetch_and_a_retry_succeeds(
     point = here.sound()
     server.faults.cut_reading_after = 1_000_000
     with pytest.raises(SandboxError, match="ends after"):
-        fetched(fetch_of(here.lends(point)), tmp_path)
+        fetched(fetch_command(here.publish(point)), tmp_path)
     server.faults.heal()
     server.faults.free.clear()
     server.faults.stall_reading = True
     with pytest.raises(SandboxError, match="no answer"):
-        fetched(fetch_of(here.lends(point)), tmp_path)
+        fetched(fetch_command(here.publish(point)), tmp_path)
     server.faults.heal()
-    assert fetched(fetch_of(here.lends(point)), tmp_path).size == len(CONTENT)
+    assert fetched(fetch_command(here.publish(point)), tmp_path).size == len(CONTENT)
 
 
 def test_a_targets_error_reaches_the_executor_without_secrets(
@@ -195,7 +202,7 @@ def test_a_targets_error_reaches_the_executor_without_secrets(
     point = here.sound()
     backups.target.delete(f"{made.name}.db")
     with pytest.raises(SandboxError, match=r"answered 502: reading .*refused with 404") as caught:
-        fetched(fetch_of(here.lends(point)), tmp_path)
+        fetched(fetch_command(here.publish(point)), tmp_path)
     assert "planted" not in str(caught.value)
 
 
@@ -203,13 +210,13 @@ def test_a_cancelled_fetch_leaves_no_file(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
-    lent = here.lends(here.sound())
+    lent = here.publish(here.sound())
 
     def go_on() -> None:
         raise SandboxError("cancelled")
 
     with pytest.raises(SandboxError, match="cancelled"):
-        download_snapshot(fetch_of(lent), tmp_path, go_on)
+        download_snapshot(fetch_command(lent), tmp_path, go_on)
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
 

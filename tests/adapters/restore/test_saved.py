@@ -17,7 +17,13 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.peers import post
-from tests.adapters.restore.lending import Backups, Scheduler, fetch_of, fetched, scheduler
+from tests.adapters.restore.restore_harness import (
+    Backups,
+    Scheduler,
+    fetch_command,
+    fetched,
+    scheduler,
+)
 from tests.support.real_etcd import PATIENT, VERSIONS, EtcdProcess, binary, etcd_cluster
 from tests.support.waiting import LIMIT
 
@@ -72,9 +78,9 @@ def test_a_snapshot_file_or_data_directory_is_restorable_unless_damaged(
     for path in (file, data):
         point = here.sound(Source(path=str(path)))
         assert (point.name, point.path, point.revision) == (str(path), str(path), 13)
-        lent = here.lends(point)
+        lent = here.publish(point)
         assert lent.point == point
-        assert fetched(fetch_of(lent), tmp_path / "sandbox").sha256 == point.sha256
+        assert fetched(fetch_command(lent), tmp_path / "sandbox").sha256 == point.sha256
     assert contents(data) == before
     _damaged(here, file, data)
 
@@ -91,7 +97,9 @@ def test_a_backup_in_a_local_folder_is_found_by_name_or_as_latest(
         address = f"file://{tmp_path}/last%20week/{CLUSTER}/{wanted}"
         point = here.sound(Source.parse(address, "", "mine"))
         assert (point.path, point.etcd_version) == (f"{folder}/{found.name}.db", "3.5.30")
-        assert fetched(fetch_of(here.lends(point)), tmp_path / "sandbox").sha256 == found.sha256
+        assert (
+            fetched(fetch_command(here.publish(point)), tmp_path / "sandbox").sha256 == found.sha256
+        )
     (folder / "latest").symlink_to(file)
     assert here.sound(Source(path=f"{folder}/latest")).path == f"{folder}/latest"
     nothing = here.checks(Source(path=f"{tmp_path}/latest"))

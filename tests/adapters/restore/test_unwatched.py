@@ -14,7 +14,7 @@ from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.recorded_etcd import running
 from tests.adapters.etcd_files.test_rewrite import put
-from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
 from tests.adapters.restore.test_saved import tools_of
 from tests.support.real_etcd import VERSIONS
 
@@ -57,9 +57,9 @@ def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Pat
         assert ("guessed: 00000000000000ff (60 s)" in point.caveat) == (source == Source())
         sandbox = tmp_path / str(number)
         with scheduler(lambda: backups.target, tools_of(version)) as second:
-            published = second.lends(point)
+            published = second.publish(point)
             assert (published.point.sha256, published.point.caveat) == (point.sha256, point.caveat)
-            snapshot = sandbox / fetched(fetch_of(published), sandbox).path
+            snapshot = sandbox / fetched(fetch_command(published), sandbox).path
         with running(version, sandbox / "etcd", snapshot) as etcd:
             etcd.call("KV/Put", {1: b"order", 2: b"sent"})
             assert etcd.revision() == point.revision + 1

@@ -14,7 +14,7 @@ from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.recorded_etcd import running
 from tests.adapters.etcd_files.test_rewrite_on_etcd import assert_usable
-from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.adapters.restore.restore_harness import Backups, fetch_command, fetched, scheduler
 from tests.adapters.restore.test_saved import tools_of
 from tests.support.real_etcd import VERSIONS, etcdctl
 
@@ -45,9 +45,9 @@ def test_the_next_scheduler_serves_the_same_snapshot(version: str, tmp_path: Pat
         sandbox = tmp_path / str(revision)
         with scheduler(lambda: target, tools_of(version)) as second:
             second.sound(source)  # it must not reuse this snapshot, which has the locks
-            published = second.lends(point)
+            published = second.publish(point)
             assert published.point == point
-            snapshot = sandbox / fetched(fetch_of(published), sandbox).path
+            snapshot = sandbox / fetched(fetch_command(published), sandbox).path
         assert b"holder" not in snapshot.read_bytes()
         with running(version, sandbox / "etcd", snapshot) as etcd:
             assert (etcd.revision(), etcd.keys()) == (revision, [(b"data", b"plain", 4, 5, 2, 0)])

@@ -39,7 +39,7 @@ from etcdmesos.executor.plans import member_arguments
 from etcdmesos.statemachine.step import Event
 from tests.adapters.mesos.test_agent import Posted
 from tests.adapters.sandbox.test_own_data import serves
-from tests.executor.test_daemon import gone
+from tests.executor.test_daemon import process_exited
 from tests.executor.world import SPEC
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
@@ -197,7 +197,7 @@ def test_start_signal_and_exit_each_post_an_event(process: EtcdProcess, posted: 
     process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
     exited = posted.exit_after_signal()
     assert exited.wait_status == -signal.SIGKILL
-    assert gone(pid)
+    assert process_exited(pid)
     process.submit(SignalEtcd(run=1, signal=signal.SIGTERM))
     assert posted.next(ev.CommandFailed).reason == "etcd has already exited"
 
@@ -246,7 +246,7 @@ def test_closing_kills_and_reaps(process: EtcdProcess, posted: Posted) -> None:
     )
     pid = posted.next(ev.EtcdStarted).pid
     process.close()
-    assert gone(pid)
+    assert process_exited(pid)
 
 
 def test_the_child_dies_when_the_executor_is_killed(tmp_path: Path) -> None:
@@ -268,7 +268,7 @@ def test_the_child_dies_when_the_executor_is_killed(tmp_path: Path) -> None:
         pid = int(executor.stdout.readline())
         os.kill(pid, 0)
         executor.kill()
-    until(lambda: gone(pid), "the child is gone")
+    until(lambda: process_exited(pid), "the child is gone")
 
 
 def test_a_long_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_path: Path) -> None:

@@ -122,7 +122,7 @@ def record(folder: Path) -> tuple[History, History]:
     return first, second
 
 
-class Stored:
+class BackupFolder:
     """A cluster's folder at a target."""
 
     def __init__(self, target: Path, recipients: Sequence[str] = ()) -> None:

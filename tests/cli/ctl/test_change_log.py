@@ -21,9 +21,9 @@ from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
 from tests.adapters.locator.servers import Server
-from tests.adapters.restore.lending import scheduler
+from tests.adapters.restore.restore_harness import scheduler
 from tests.cli.ctl import logged
-from tests.cli.ctl.logged import Stored, at, damage, keys_in, when
+from tests.cli.ctl.logged import BackupFolder, at, damage, keys_in, when
 from tests.end_to_end.json_api import keys, put
 from tests.support.age_keys import Key
 from tests.support.real_etcd import binary, etcd_cluster
@@ -45,7 +45,7 @@ def first(histories):
 
 @pytest.fixture
 def stored(tmp_path, first):
-    made = Stored(tmp_path / "target")
+    made = BackupFolder(tmp_path / "target")
     made.add_first(first)
     return made
 
@@ -418,7 +418,7 @@ def test_the_suggested_command_restores_to_just_before_the_last_change(
 
 def test_an_encrypted_log_needs_the_private_key(run, fetch, first, tmp_path):
     key = Key.new()
-    secret = Stored(tmp_path / "secret", [key.public])
+    secret = BackupFolder(tmp_path / "secret", [key.public])
     secret.add_first(first)
     assert "needs a private key" in refusal(run, "changes", flags=secret.flags)
     flags = (*secret.flags, f"-backup-private-key-file={key.saved(tmp_path / 'key')}")

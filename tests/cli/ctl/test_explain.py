@@ -8,7 +8,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.explain import names, section
 from etcdmesos.errors import BadUsage
 from tests.adapters.admin.test_alerts import RULES
-from tests.cli.ctl.test_status import ONE_DEAD, said
+from tests.cli.ctl.test_status import ONE_DEAD, ctl_output
 
 
 def explained(capsys, word):
@@ -71,7 +71,7 @@ def test_a_misspelt_alert_gets_a_suggestion(capsys, word):
 
 
 def test_without_a_term_the_current_phase_and_wait_reasons_are_explained(capsys):
-    lines = said(capsys, ONE_DEAD, "explain").splitlines()
+    lines = ctl_output(capsys, ONE_DEAD, "explain").splitlines()
     assert lines[0].startswith("c: at risk since ")
     assert lines[3].startswith("reconfiguring (phase): ")
     at = lines.index("member_dead (reason): etcd-2 is dead (TASK_FAILED: gone)")
@@ -83,7 +83,7 @@ def test_the_same_advice_is_given_once(capsys):
     lost = (
         "given healthy\netcd etcd-1 leader=none progress=lost\nunreachable etcd-2 etcd-3\ntick 20"
     )
-    text = said(capsys, lost, "explain")
+    text = ctl_output(capsys, lost, "explain")
     assert re.search(
         r"^quorum_lost .*\nnot_serving .*\n    What to do: Find out", text, re.MULTILINE
     )

@@ -5,9 +5,14 @@ import socket
 import pytest
 
 from etcdmesos.cli.ctl.local_scheduler import local_defaults
-from tests.deployment.commands import AS_ME, init
+from tests.deployment.commands import CURRENT_USER_FLAG, init
 
-FLAGS = ("-master=zk://zk1/mesos", "-backup-url=s3://backups/etcd", "-address=127.0.0.7", AS_ME)
+FLAGS = (
+    "-master=zk://zk1/mesos",
+    "-backup-url=s3://backups/etcd",
+    "-address=127.0.0.7",
+    CURRENT_USER_FLAG,
+)
 
 
 @pytest.fixture

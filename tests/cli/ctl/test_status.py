@@ -61,15 +61,15 @@ def showing(shown, events=None):
         yield f"127.0.0.1:{server.port}"
 
 
-def said(capsys, story, *arguments):
+def ctl_output(capsys, story, *arguments):
     with admin(story) as address:
         ctl.run([f"-admin={address}", *arguments], {})
     return capsys.readouterr().out
 
 
 def test_volumes_are_reported_as_unknown_without_a_record(capsys):
-    assert said(capsys, "start\nrecord none", "volumes").startswith("the volumes are unknown")
-    assert said(capsys, HEALTHY, "volumes").startswith("no persistent volumes")
+    assert ctl_output(capsys, "start\nrecord none", "volumes").startswith("the volumes are unknown")
+    assert ctl_output(capsys, HEALTHY, "volumes").startswith("no persistent volumes")
 
 
 def on_a_terminal(*arguments, columns=80, **environment):
@@ -127,7 +127,7 @@ def test_a_narrow_table_keeps_urls_whole_and_hosts_distinct():
 
 def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
     """Scripts search these lines."""
-    lines = said(capsys, ONE_DEAD, "status").splitlines()
+    lines = ctl_output(capsys, ONE_DEAD, "status").splitlines()
     assert re.fullmatch(r"c: at risk since .*  Clients can write: 2 of 3 members up\.", lines[0])
     assert lines[1] == "Now: replacing a member, step 1 of 6: remove etcd-2; then find an agent"
     assert "dead: etcd-2 is dead (TASK_FAILED: gone)" in lines
@@ -135,14 +135,14 @@ def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
 
 
 def test_identifiers_are_shown_only_with_v(capsys):
-    short, long = said(capsys, HEALTHY, "status"), said(capsys, HEALTHY, "status", "-v")
+    short, long = ctl_output(capsys, HEALTHY, "status"), ctl_output(capsys, HEALTHY, "status", "-v")
     assert "Security:   TLS off, authentication off" in short
     for detail in ("epoch 1", "fw-1"):
         assert (detail in short, detail in long) == (False, True)
 
 
 def test_an_alarm_is_an_outage_though_all_members_serve(capsys):
-    shown = said(capsys, NO_SPACE, "status").splitlines()
+    shown = ctl_output(capsys, NO_SPACE, "status").splitlines()
     assert re.fullmatch(r"c: DOWN .*  Clients cannot write: etcd has raised NOSPACE\.", shown[0])
     assert re.match("Now: .*defrag", shown[1])
 
@@ -263,13 +263,13 @@ def test_a_repeated_event_is_one_line_with_a_count(capsys):
 
 
 def test_wait_healthy_succeeds_or_times_out_with_the_reason(capsys):
-    assert said(capsys, HEALTHY, "wait", "healthy") == "all 3 members are healthy\n"
+    assert ctl_output(capsys, HEALTHY, "wait", "healthy") == "all 3 members are healthy\n"
     with pytest.raises(WaitTimeout, match="not healthy within 1s: reconfiguring, removing etcd-2"):
-        said(capsys, ONE_DEAD, "wait", "healthy", "-timeout=1s")
+        ctl_output(capsys, ONE_DEAD, "wait", "healthy", "-timeout=1s")
     with pytest.raises(WaitTimeout, match="not healthy within 1s: "):
-        said(capsys, "given healthy\nresize 5", "wait", "healthy", "-timeout=1s")
+        ctl_output(capsys, "given healthy\nresize 5", "wait", "healthy", "-timeout=1s")
     with pytest.raises(BadUsage, match="must be healthy"):
-        said(capsys, HEALTHY, "wait", "ready")
+        ctl_output(capsys, HEALTHY, "wait", "ready")
 
 
 def test_wait_prints_a_reseed_countdown_only_once(capsys):
@@ -292,7 +292,7 @@ def test_members_are_listed_as_external_after_a_move_out(capsys):
     """The record and the tasks are gone, but the cluster still runs."""
     script = Path(__file__).parents[2] / "cluster" / "scripts" / "move_out.txt"
     story = "\n".join(told for told, led_to in blocks(script.read_text()) if led_to is not None)
-    shown = said(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
+    shown = ctl_output(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
     assert [line.split()[::2][:2] for line in shown.splitlines()[1:]] == [
         [name, "outside"] for name in "xyz"
     ]
@@ -300,7 +300,7 @@ def test_members_are_listed_as_external_after_a_move_out(capsys):
 
 def test_endpoints_lists_serving_members_and_fails_if_there_are_none(capsys):
     first, second, third = (f"http://10.0.0.{n}:31001" for n in (97, 98, 99))
-    assert said(capsys, HEALTHY, "endpoints") == f"{first},{second},{third}\n"
-    assert said(capsys, ONE_DEAD, "endpoints") == f"{first},{third}\n"
+    assert ctl_output(capsys, HEALTHY, "endpoints") == f"{first},{second},{third}\n"
+    assert ctl_output(capsys, ONE_DEAD, "endpoints") == f"{first},{third}\n"
     with pytest.raises(NotServing, match="no member of c serves: waiting for"):
-        said(capsys, "given started", "endpoints")
+        ctl_output(capsys, "given started", "endpoints")

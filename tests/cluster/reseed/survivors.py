@@ -19,7 +19,7 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
-from tests.cluster.taken_over import World, alone, identity
+from tests.cluster.crash_world import World, seed_member_id, single_member_list
 
 
 @define
@@ -207,12 +207,14 @@ class Scene(World):
             health = make.health(name, leader="", commit_index=survivor.index)
             health = evolve(health, applied_index=survivor.index, revision=survivor.index)
             if seeded:
-                seed_id = identity(name)
+                seed_id = seed_member_id(name)
                 health = evolve(health, cluster_id=cluster, member_id=seed_id, leader=seed_id)
             return e.MemberProbed(member=name, health=health)
         if not seeded:
             return e.CommandFailed(command=command, reason="no quorum")
         if isinstance(command, c.ProbeProgress):
             return e.ProgressMade(member=name)
-        listed = alone(name, cluster, survivor.member.peer_url, survivor.member.client_url)
+        listed = single_member_list(
+            name, cluster, survivor.member.peer_url, survivor.member.client_url
+        )
         return e.MembersListed(members=listed)

@@ -11,7 +11,7 @@ Change = tuple[str, Any]
 """A dotted path, in which numbers are list indexes, and the new value for that path."""
 
 
-def changed(call: Any, change: Change) -> Any:
+def apply_change(call: Any, change: Change) -> Any:
     """Return a copy of `call` with `change` applied.  An empty path replaces the whole call."""
     path, value = change
     if not path:
@@ -27,7 +27,7 @@ def changed(call: Any, change: Change) -> Any:
     return result
 
 
-def named(change: Change) -> str:
+def describe_change(change: Change) -> str:
     """Return a short description of `change` for failure messages."""
     path, value = change
     return f"{path} left out" if value is LEFT_OUT else f"{path} = {value!r:.60}"

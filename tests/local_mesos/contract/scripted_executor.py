@@ -25,7 +25,7 @@ from etcdmesos.simulation.simulated.mesos.agent import Container
 from etcdmesos.simulation.simulated.mesos.executor_port import ExecutorPort
 from etcdmesos.statemachine.step import CommandFailed, CommandUnknown, Event
 
-AGAIN = 0.05
+RETRY_SECONDS = 0.05
 
 
 class ScriptedExecutor:
@@ -66,7 +66,7 @@ class ScriptedExecutor:
             return
         match event:
             case Disconnected() if self._mode != "once":
-                self._clock.call_after(AGAIN, self._subscribe)
+                self._clock.call_after(RETRY_SECONDS, self._subscribe)
             case TaskLaunched(task_id=task_id, data=data):
                 self._tasks.append(task_id)
                 self._run(task_id, json.loads(data or b"{}").get("steps", []))
@@ -84,7 +84,7 @@ class ScriptedExecutor:
                 CommandFailed(command=SendUpdate() as command)
                 | CommandUnknown(command=SendUpdate() as command)
             ):
-                self._clock.call_after(AGAIN, self._port.submit, command)
+                self._clock.call_after(RETRY_SECONDS, self._port.submit, command)
 
     def _run(self, task_id: str, steps: list[str]) -> None:
         for step in steps:

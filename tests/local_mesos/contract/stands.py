@@ -72,17 +72,17 @@ AGENT_FLAGS = {
 }
 # The shortest ping timeout that Mesos allows.  Only tests that wait for an agent's loss use it,
 # because a busy machine can be this slow too.
-IMPATIENT: dict[str, Any] = {"ping_timeout": 1.0, "ping_timeouts_max": 2}
-IMPATIENT_FLAGS = {"agent_ping_timeout": "1secs", "max_agent_ping_timeouts": "2"}
-EMBEDDED_NAMES = {
+SHORT_PING_OPTIONS: dict[str, Any] = {"ping_timeout": 1.0, "ping_timeouts_max": 2}
+SHORT_PING_FLAGS = {"agent_ping_timeout": "1secs", "max_agent_ping_timeouts": "2"}
+EMBEDDED_OPTION_NAMES = {
     "reregistration_timeout": "executor_reregistration_timeout",
     "shutdown_grace": "executor_shutdown_grace_period",
 }
 
 
-def quick(impatient: bool) -> dict[str, Any]:
+def timeout_options(impatient: bool) -> dict[str, Any]:
     """Return the timeouts for an embedded or simulated Mesos.  `impatient` shortens the pings."""
-    return QUICK | (IMPATIENT if impatient else {})
+    return QUICK | (SHORT_PING_OPTIONS if impatient else {})
 
 
 class Port(ABC):
@@ -280,7 +280,9 @@ class SimulatedStand(Stand):
             hosts.add(f"10.0.0.{number}")
         self.network.add_endpoint("scheduler")
         specs = (AgentSpec(cpus=4.0, memory=4096.0, disk=8192.0),) * agents
-        options = MesosOptions(agents=specs, fetch_seconds=(0.01, 0.05), **quick(impatient))
+        options = MesosOptions(
+            agents=specs, fetch_seconds=(0.01, 0.05), **timeout_options(impatient)
+        )
         self.mesos = SimulatedMesos(
             self.clock, self.network, hosts.all(), random, ScriptedExecutor, options
         )
@@ -384,7 +386,7 @@ class RealStand(ProcessStand):
 
     def __init__(self, agents: int, impatient: bool, work_dir: Path) -> None:
         super().__init__()
-        flags = MASTER_FLAGS | (IMPATIENT_FLAGS if impatient else {})
+        flags = MASTER_FLAGS | (SHORT_PING_FLAGS if impatient else {})
         self.mesos = self._stack.enter_context(
             mesos(work_dir, agents=agents, master=flags, agent=AGENT_FLAGS)
         )
@@ -424,8 +426,8 @@ class EmbeddedStand(ProcessStand):
 
     def __init__(self, agents: int, impatient: bool, work_dir: Path) -> None:
         super().__init__()
-        options = quick(impatient).items()
-        embedded_options = {EMBEDDED_NAMES.get(name, name): value for name, value in options}
+        options = timeout_options(impatient).items()
+        embedded_options = {EMBEDDED_OPTION_NAMES.get(name, name): value for name, value in options}
         self.mesos = self._stack.enter_context(
             running(work_dir, master_port=0, agent_port=0, agents=agents, **embedded_options)
         )

@@ -12,7 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from typing import Any
 
 from etcdmesos.mesos import json_text
-from tests.local_mesos.contract.changes import LEFT_OUT, Change, changed, named
+from tests.local_mesos.contract.changes import LEFT_OUT, Change, apply_change, describe_change
 from tests.local_mesos.contract.side_by_side import Compare, Side
 from tests.local_mesos.embedded.scheduler import (
     Scheduler,
@@ -165,8 +165,8 @@ def test_unusual_updates_are_handled_as_on_mesos(compare: Compare) -> None:
         with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
             sent = []
             for number, change in enumerate([("unknown", 1), *UPDATES]):
-                call = changed(executor.update(number), change)
-                sent.append((named(change), call, executor.post(call)))
+                call = apply_change(executor.update(number), change)
+                sent.append((describe_change(change), call, executor.post(call)))
             executor.settle()
             assert executor.post(executor.update(999, "TASK_FINISHED"))[0] == 202
             scheduler.update("t", "TASK_FINISHED")
@@ -228,7 +228,7 @@ def test_an_executor_resubscribes_as_on_mesos(compare: Compare) -> None:
                 "an update": {"unacknowledged_updates": update},
                 "the same twice": {"unacknowledged_updates": [update, update]},
                 "without uuid": {
-                    "unacknowledged_updates": [changed(update, ("status.uuid", LEFT_OUT))]
+                    "unacknowledged_updates": [apply_change(update, ("status.uuid", LEFT_OUT))]
                 },
             }
             answers = {}

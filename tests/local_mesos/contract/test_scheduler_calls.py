@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.local_mesos.contract.changes import LEFT_OUT, Change, changed, named
+from tests.local_mesos.contract.changes import LEFT_OUT, Change, apply_change, describe_change
 from tests.local_mesos.contract.side_by_side import Compare, Side
 from tests.local_mesos.embedded.scheduler import (
     Scheduler,
@@ -181,7 +181,7 @@ def test_calls_with_one_changed_field_are_answered_as_on_mesos(compare: Compare,
                 kind.lower(): RIGHT[kind],
             }
             return {
-                named(one): post(side, scheduler.stream_id, changed(right, one))
+                describe_change(one): post(side, scheduler.stream_id, apply_change(right, one))
                 for one in [("unknown", 1), *CHANGES[kind], *(ANY_CALL if kind == "KILL" else ())]
             }
 
@@ -307,11 +307,11 @@ def test_unusual_subscriptions_are_answered_as_on_mesos(compare: Compare) -> Non
     def talk(side: Side) -> Json:
         answers = {}
         for one in SUBSCRIPTIONS:
-            info = changed(FRAMEWORK, one)
+            info = apply_change(FRAMEWORK, one)
             call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}
             if isinstance(info.get("id"), dict) and "value" in info["id"]:
                 call["framework_id"] = info["id"]
-            answers[named(one)] = subscribed(side, call)
+            answers[describe_change(one)] = subscribed(side, call)
         call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": FRAMEWORK}}
         call["subscribe"]["suppressed_roles"] = ["b"]
         answers["suppressed"] = subscribed(side, call)
@@ -352,7 +352,7 @@ def test_resubscribing_with_changed_framework_info_works_as_on_mesos(compare: Co
     """The same fields may change, and the effect on the first scheduler is the same."""
 
     def talk(side: Side) -> Json:
-        return {named(change): subscribed_again(side, change) for change in AGAIN}
+        return {describe_change(change): subscribed_again(side, change) for change in AGAIN}
 
     compare(talk)
 
@@ -366,7 +366,7 @@ def subscribed_again(side: Side, change: Change) -> Json:
         "failover_timeout": 60,
     }
     with Scheduler(side.master, **info) as first:
-        second = Scheduler(side.master, **changed(info, change))
+        second = Scheduler(side.master, **apply_change(info, change))
         second.framework_id = first.framework_id
         with second:
             [shown] = [

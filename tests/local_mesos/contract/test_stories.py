@@ -447,7 +447,7 @@ def test_a_new_master_knows_agents_and_tasks_as_they_come_back(start: Start) -> 
 @pytest.fixture(scope="module", autouse=True)
 def unacknowledged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session | None]:
     """Leave an update unacknowledged on a real Mesos, if available, while the other tests run."""
-    if not real_mesos.here():
+    if not real_mesos.is_installed():
         yield None
         return
     stand = RealStand(1, False, tmp_path_factory.mktemp("mesos"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from tests.local_mesos.contract.changes import LEFT_OUT, Change, changed, named
+from tests.local_mesos.contract.changes import LEFT_OUT, Change, apply_change, describe_change
 from tests.local_mesos.contract.side_by_side import Compare, Side
 from tests.local_mesos.embedded.scheduler import (
     CAPABILITIES,
@@ -70,7 +70,7 @@ def test_each_task_of_one_accept_is_validated_as_on_mesos(compare: Compare) -> N
             for number, change in enumerate([("name", "right"), *TASKS]):
                 task = custom_task(f"t{number}", offer, executor_info("e"), "TASK_RUNNING")
                 task["resources"] = [scalar("cpus", 0.01), scalar("mem", 1)]
-                tasks.append((named(change), changed(task, change)))
+                tasks.append((describe_change(change), apply_change(task, change)))
             scheduler.accept(offer, *(task for _, task in tasks))
             return {name: outcome(scheduler, task) for name, task in tasks}
 

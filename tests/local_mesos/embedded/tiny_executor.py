@@ -22,14 +22,14 @@ from typing import Any
 Json = dict[str, Any]
 
 HOST, PORT = os.environ["MESOS_AGENT_ENDPOINT"].split(":")
-WHO = {
+CALLER_IDS = {
     "executor_id": {"value": os.environ["MESOS_EXECUTOR_ID"]},
     "framework_id": {"value": os.environ["MESOS_FRAMEWORK_ID"]},
 }
 MODE = os.environ.get("TINY_MODE", "")
 UNACKNOWLEDGED: dict[str, Json] = {}
 TASKS: dict[str, Json] = {}
-SENDING: queue.Queue[Json] = queue.Queue()
+OUTBOX: queue.Queue[Json] = queue.Queue()
 
 
 def log(value: Json) -> None:
@@ -40,14 +40,14 @@ def log(value: Json) -> None:
 def post(call: Json) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
     connection = http.client.HTTPConnection(HOST, int(PORT), timeout=60)
     headers = {"Content-Type": "application/json", "Accept": "application/json"}
-    connection.request("POST", "/api/v1/executor", json.dumps({**WHO, **call}), headers)
+    connection.request("POST", "/api/v1/executor", json.dumps({**CALLER_IDS, **call}), headers)
     return connection, connection.getresponse()
 
 
 def send_forever() -> None:
     """Send the queued calls in order, and retry each while the agent is down or recovering."""
     while True:
-        call = SENDING.get()
+        call = OUTBOX.get()
         while True:
             try:
                 connection, answer = post(call)
@@ -73,17 +73,17 @@ def update(task_id: str, state: str, message: str | None = None) -> None:
         "uuid": update_uuid,
         "source": "SOURCE_EXECUTOR",
         "timestamp": time.time(),
-        "executor_id": WHO["executor_id"],
+        "executor_id": CALLER_IDS["executor_id"],
     }
     if message:
         status["message"] = message
     UNACKNOWLEDGED[update_uuid] = status
-    SENDING.put({"type": "UPDATE", "update": {"status": status}})
+    OUTBOX.put({"type": "UPDATE", "update": {"status": status}})
 
 
-def say(text: str) -> None:
+def send_message(text: str) -> None:
     data = base64.b64encode(text.encode()).decode()
-    SENDING.put({"type": "MESSAGE", "message": {"data": data}})
+    OUTBOX.put({"type": "MESSAGE", "message": {"data": data}})
 
 
 def run(task: Json) -> None:
@@ -96,9 +96,9 @@ def run(task: Json) -> None:
         elif name == "sleep":
             time.sleep(float(argument))
         elif name == "message":
-            say(argument)
+            send_message(argument)
         elif name == "environment":
-            say(json.dumps({**os.environ, "working directory": os.getcwd()}))
+            send_message(json.dumps({**os.environ, "working directory": os.getcwd()}))
         elif name == "child":
             child = subprocess.Popen(["sleep", "600"])
             log({"child": child.pid})
@@ -112,7 +112,7 @@ def run(task: Json) -> None:
             os.kill(os.getpid(), int(argument))
 
 
-def take(event: Json) -> None:
+def handle_event(event: Json) -> None:
     log(event)
     if event["type"] == "LAUNCH":
         task = event["launch"]["task"]
@@ -126,7 +126,7 @@ def take(event: Json) -> None:
     elif event["type"] == "SHUTDOWN" and MODE != "stubborn":
         sys.exit(0)
     elif event["type"] == "MESSAGE":
-        SENDING.put({"type": "MESSAGE", "message": event["message"]})
+        OUTBOX.put({"type": "MESSAGE", "message": event["message"]})
 
 
 def listen() -> None:
@@ -143,7 +143,7 @@ def listen() -> None:
             if not byte:
                 return
             digits += byte
-        take(json.loads(answer.read(int(digits))))
+        handle_event(json.loads(answer.read(int(digits))))
 
 
 def main() -> None:

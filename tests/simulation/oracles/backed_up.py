@@ -16,13 +16,13 @@ from etcdmesos.protocol.orders import Kept, Means, UploadTarget
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
 
-OURS, OTHERS = origin_of("fw"), origin_of("another")
-WAY = UploadTarget(means=Means.PUT, parts=("http://a",), part_bytes=1)
-OPEN = c.PrepareUpload(origin=OURS, generation=1, epoch=1, size=1, seconds=60.0)
+OWN_ORIGIN, OTHER_ORIGIN = origin_of("fw"), origin_of("another")
+UPLOAD_TARGET = UploadTarget(means=Means.PUT, parts=("http://a",), part_bytes=1)
+PREPARE_UPLOAD = c.PrepareUpload(origin=OWN_ORIGIN, generation=1, epoch=1, size=1, seconds=60.0)
 SERVED = evolve(make.SERVED, highest_revision=1)
 
 
-def name(hour: int = 12, origin: str = OURS) -> str:
+def name(hour: int = 12, origin: str = OWN_ORIGIN) -> str:
     return make_backup_name(f"20261122T{hour:02}0000Z", origin, 1, 1)
 
 
@@ -44,7 +44,7 @@ def manifest(hour: int = 12, **changes: Any) -> Manifest:
     return evolve(default, **changes)
 
 
-def counts(*, sound: bool = True, revision: int = 1, **changes: Any) -> f.BackupCompleted:
+def completed(*, sound: bool = True, revision: int = 1, **changes: Any) -> f.BackupCompleted:
     """Return the fact that a backup is complete.
 
     `sound` and `revision` describe the stored file, and `changes` go into its manifest.
@@ -52,22 +52,22 @@ def counts(*, sound: bool = True, revision: int = 1, **changes: Any) -> f.Backup
     return f.BackupCompleted(manifest=manifest(**changes), sound=sound, revision=revision)
 
 
-def order(hour: int = 12, number: int = 1, kept: Kept | None = None) -> f.CommandSent:
+def backup_requested(hour: int = 12, number: int = 1, kept: Kept | None = None) -> f.CommandSent:
     """Return the fact that etcd-<number> is asked to upload a backup, or the snapshot `kept`."""
     fields: dict[str, Any] = {
         "task_id": f"etcd-{number}-1",
         "epoch": 1,
         "name": name(hour),
-        "way": WAY,
+        "way": UPLOAD_TARGET,
         "seconds": 60.0,
         "idle_seconds": 5.0,
     }
     command = orders.BackupKept(**fields, kept=kept) if kept else orders.Backup(**fields)
     data = orders.encode(command)
-    return make.released(c.SendMessage(executor_id="x", agent_id="a", data=data))
+    return make.sent(c.SendMessage(executor_id="x", agent_id="a", data=data))
 
 
-def removed(hour: int = 9, origin: str = OURS, **changes: Any) -> f.BackupRemoved:
+def removed(hour: int = 9, origin: str = OWN_ORIGIN, **changes: Any) -> f.BackupRemoved:
     default = f.BackupRemoved(
         name=name(hour, origin), age=7200.0, counted=True, abandoned=False, left=(manifest(),)
     )
@@ -78,44 +78,62 @@ def settled(**view: Any) -> f.Settled:
     return make.settled(model=make.model(SERVED, "healthy", backups=BackupView(**view)))
 
 
-BEGUN = (make.stored(SERVED), make.probed("etcd-1"), make.released(OPEN))
-LEARNING = evolve(
+BEGUN = (make.stored(SERVED), make.probed("etcd-1"), make.sent(PREPARE_UPLOAD))
+ALL_LEARNERS = evolve(
     SERVED, members=tuple(evolve(member, role=Role.LEARNER) for member in SERVED.members)
 )
 KEPT = Kept(path="reseed/2/snapshot.db", sha256="ab", revision=1, term=1)
-ABANDONED = make.released(c.AbandonBackup(name=name(12), way=WAY))
-COUNTED = make.stepped(e.BackupVerified(manifest=manifest()))
-ON_RECORD = make.stored(SERVED)
+ABANDONED = make.sent(c.AbandonBackup(name=name(12), way=UPLOAD_TARGET))
+VERIFIED = make.stepped(e.BackupVerified(manifest=manifest()))
+RECORD_SAVED = make.stored(SERVED)
 
 CASES = {
     "only_the_sound_count": (
-        (*BEGUN, order(), counts()),
-        (*BEGUN, order(), counts(sound=False)),
+        (*BEGUN, backup_requested(), completed()),
+        (*BEGUN, backup_requested(), completed(sound=False)),
         "is accepted, but the stored file differs from the upload",
     ),
     "survivors_are_marked": (
-        (*BEGUN, order(), counts(), order(13, kept=KEPT), counts(hour=13, survivor=True)),
-        (*BEGUN, order(kept=KEPT), counts()),
+        (
+            *BEGUN,
+            backup_requested(),
+            completed(),
+            backup_requested(13, kept=KEPT),
+            completed(hour=13, survivor=True),
+        ),
+        (*BEGUN, backup_requested(kept=KEPT), completed()),
         "is a survivor's snapshot, but says otherwise",
     ),
     "backups_are_of_voters": (
-        (*BEGUN, order()),
-        (make.stored(LEARNING), make.probed("etcd-1"), make.released(OPEN), order()),
+        (*BEGUN, backup_requested()),
+        (
+            make.stored(ALL_LEARNERS),
+            make.probed("etcd-1"),
+            make.sent(PREPARE_UPLOAD),
+            backup_requested(),
+        ),
         "etcd-1, which is a learner",
     ),
     "one_backup_at_a_time": (
-        (*BEGUN, order(), order(), ABANDONED, order(13), order(13)),
-        (*BEGUN, order(), order(13)),
+        (
+            *BEGUN,
+            backup_requested(),
+            backup_requested(),
+            ABANDONED,
+            backup_requested(13),
+            backup_requested(13),
+        ),
+        (*BEGUN, backup_requested(), backup_requested(13)),
         "is in progress",
     ),
     "old_ones_go_after_newer_ones_count": (
         (
-            ON_RECORD,
+            RECORD_SAVED,
             removed(),
             removed(10, counted=False),
             removed(13, abandoned=True, counted=False),
         ),
-        (ON_RECORD, removed(left=())),
+        (RECORD_SAVED, removed(left=())),
         "is deleted, but no newer backup is verified and intact",
     ),
     "backups_go_on": (
@@ -127,42 +145,61 @@ CASES = {
 """By oracle: a passing trace, a failing trace, and a part of the violation's message."""
 
 REFUSED = (
-    ("only_the_sound_count", (*BEGUN, order(), counts(revision=0)), "states revision 1, but has 0"),
     (
         "only_the_sound_count",
-        (make.stored(evolve(SERVED, highest_revision=5)), make.released(OPEN), order(), counts()),
+        (*BEGUN, backup_requested(), completed(revision=0)),
+        "states revision 1, but has 0",
+    ),
+    (
+        "only_the_sound_count",
+        (
+            make.stored(evolve(SERVED, highest_revision=5)),
+            make.sent(PREPARE_UPLOAD),
+            backup_requested(),
+            completed(),
+        ),
         "has revision 1, but 5 had been published",
     ),
     (
         "backups_are_of_voters",
-        (make.stored(evolve(SERVED, highest_revision=5)), *BEGUN[1:], order()),
+        (make.stored(evolve(SERVED, highest_revision=5)), *BEGUN[1:], backup_requested()),
         "has revision 1 of 5",
     ),
-    ("backups_are_of_voters", (*BEGUN, order(number=9)), "which is not in the record"),
-    ("one_backup_at_a_time", (*BEGUN, order(), make.released(OPEN)), "another backup starts while"),
+    ("backups_are_of_voters", (*BEGUN, backup_requested(number=9)), "which is not in the record"),
+    (
+        "one_backup_at_a_time",
+        (*BEGUN, backup_requested(), make.sent(PREPARE_UPLOAD)),
+        "another backup starts while",
+    ),
     (
         "old_ones_go_after_newer_ones_count",
-        (ON_RECORD, removed(origin=OTHERS)),
+        (RECORD_SAVED, removed(origin=OTHER_ORIGIN)),
         "another framework's",
     ),
     (
         "old_ones_go_after_newer_ones_count",
-        (ON_RECORD, removed(age=60.0)),
+        (RECORD_SAVED, removed(age=60.0)),
         "is deleted, but is less than an hour old",
     ),
     (
         "old_ones_go_after_newer_ones_count",
-        (ON_RECORD, removed(left=(manifest(survivor=True),))),
+        (RECORD_SAVED, removed(left=(manifest(survivor=True),))),
         "is deleted, but all newer backups are survivors' snapshots",
     ),
     (
         "old_ones_go_after_newer_ones_count",
-        (ON_RECORD, removed(abandoned=True)),
+        (RECORD_SAVED, removed(abandoned=True)),
         "is abandoned after it was verified",
     ),
 )
 """More failing traces, as (oracle, trace, part of the message)."""
 ACCEPTED = (
-    ("one_backup_at_a_time", (*BEGUN, order(), COUNTED, make.released(OPEN), order(13))),
-    ("old_ones_go_after_newer_ones_count", (ON_RECORD, removed(left=(manifest(), manifest(13))))),
+    (
+        "one_backup_at_a_time",
+        (*BEGUN, backup_requested(), VERIFIED, make.sent(PREPARE_UPLOAD), backup_requested(13)),
+    ),
+    (
+        "old_ones_go_after_newer_ones_count",
+        (RECORD_SAVED, removed(left=(manifest(), manifest(13)))),
+    ),
 )

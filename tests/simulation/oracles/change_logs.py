@@ -20,12 +20,12 @@ FIRST = f.SnapshotBuilt(
 AT_REST = f.LogAtRest(served=frozenset("kl"), restorable=frozenset("k"), now=100.0)
 
 
-def empty(*times: float, calm_since: float = 0.0) -> tuple[f.SegmentArrived, ...]:
+def empty_segments(*times: float, calm_since: float = 0.0) -> tuple[f.SegmentArrived, ...]:
     return tuple(evolve(SEGMENT, written={}, now=at, calm_since=calm_since) for at in times)
 
 
 def backups(*times: float) -> tuple[f.BackupCompleted, ...]:
-    return tuple(evolve(backed_up.counts(), now=at) for at in times)
+    return tuple(evolve(backed_up.completed(), now=at) for at in times)
 
 
 CASES = {
@@ -66,8 +66,8 @@ CASES = {
         "the target cannot restore l",
     ),
     "idle_clusters_store_little": (
-        (*empty(10.0, 20.0, 600.0), *empty(610.0, 620.0, calm_since=605.0)),
-        empty(10.0, 20.0, 30.0),
+        (*empty_segments(10.0, 20.0, 600.0), *empty_segments(610.0, 620.0, calm_since=605.0)),
+        empty_segments(10.0, 20.0, 30.0),
         "3 empty segments are stored within 20 s",
     ),
 }

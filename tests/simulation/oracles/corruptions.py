@@ -42,11 +42,11 @@ ADDING = make.stored(
 )
 SERVED = make.stored(make.SERVED)
 ALARM = Alarm("id-2", "CORRUPT")
-DISARM = make.released(c.DisarmAlarm(member="etcd-2", client_url="http://b:1", alarm=ALARM))
+DISARM = make.sent(c.DisarmAlarm(member="etcd-2", client_url="http://b:1", alarm=ALARM))
 SEEDED = marked(1, evolve(reseedings.MEASURING, stage=ReseedStage.SEEDING, seed="etcd-1"))
 NAMED = make.stepped(e.ReseedAsked(number=1, member="etcd-1"))
-REMOVED = (marked(1), make.released(make.remove(1)))
-WRONG_BACKUP = evolve(backed_up.counts(), damaged="id-1")
+REMOVED = (marked(1), make.sent(make.remove(1)))
+WRONG_BACKUP = evolve(backed_up.completed(), damaged="id-1")
 
 CASES = {
     "only_the_damaged_are_marked": (

@@ -20,7 +20,7 @@ ENDING = evolve(
 )
 
 
-def obeyed(command: Command, framework_id: str = "fw") -> f.MasterCallExecuted:
+def executed_by_master(command: Command, framework_id: str = "fw") -> f.MasterCallExecuted:
     return f.MasterCallExecuted(framework_id=framework_id, command=command)
 
 
@@ -38,21 +38,30 @@ CASES = {
     "changes_follow_a_write": (
         (
             make.stored(make.SERVED),
-            make.released(make.remove(3)),
+            make.sent(make.remove(3)),
             make.stored(make.SERVED),
-            make.released(make.remove(3)),
+            make.sent(make.remove(3)),
         ),
         (
             make.stored(make.SERVED),
-            make.released(make.remove(3)),
+            make.sent(make.remove(3)),
             make.stored(make.SERVED, process=2),
-            make.released(make.remove(3)),
+            make.sent(make.remove(3)),
         ),
         "was not written since",
     ),
     "the_deposed_are_not_obeyed": (
-        (make.stored(ENDING), obeyed(KILL), make.stored(make.THREE), obeyed(KILL, "another")),
-        (make.stored(ENDING), make.stored(evolve(make.THREE, epoch=2), process=2), obeyed(KILL)),
+        (
+            make.stored(ENDING),
+            executed_by_master(KILL),
+            make.stored(make.THREE),
+            executed_by_master(KILL, "another"),
+        ),
+        (
+            make.stored(ENDING),
+            make.stored(evolve(make.THREE, epoch=2), process=2),
+            executed_by_master(KILL),
+        ),
         "etcd-1-1 is being stopped, but the record lists etcd-1 as voter",
     ),
     "one_leads": (

@@ -27,9 +27,14 @@ from etcdmesos.statemachine.step import Command, CommandDone, Event, Step
 
 OPTIONS = Options(constraints="hostname:UNLIKE:forbidden", backup_interval=60.0)
 SETTINGS = OPTIONS.settings()
-OURS = ListedFramework(id="fw", name="etcd-simulated", active=True, connected=True, tasks=())
-NOWHERE = MasterState(
-    registered_agents=frozenset(), outstanding_agents=0, unreachable_agents=0, frameworks=(OURS,)
+OWN_FRAMEWORK = ListedFramework(
+    id="fw", name="etcd-simulated", active=True, connected=True, tasks=()
+)
+STATE_WITHOUT_TASKS = MasterState(
+    registered_agents=frozenset(),
+    outstanding_agents=0,
+    unreachable_agents=0,
+    frameworks=(OWN_FRAMEWORK,),
 )
 
 
@@ -98,7 +103,7 @@ def model(saved_record: Record = THREE, phase: str = "degraded", **changes: Any)
         phase=phase,
         record=saved_record,
         store=StoreLink(loaded=True),
-        mesos=MesosLink(subscribed=True, master_state=NOWHERE),
+        mesos=MesosLink(subscribed=True, master_state=STATE_WITHOUT_TASKS),
     )
     return evolve(default, **changes)
 
@@ -123,7 +128,7 @@ def stepped(
     )
 
 
-def released(command: Command, process: int = 1) -> f.CommandSent:
+def sent(command: Command, process: int = 1) -> f.CommandSent:
     return f.CommandSent(process=process, command=command, now=10.0)
 
 
@@ -212,11 +217,11 @@ def subscribed() -> f.Stepped:
     return stepped(e.Subscribed(framework_id="fw", master="master:5050"))
 
 
-def state_read(state: MasterState = NOWHERE) -> f.Stepped:
+def state_read(state: MasterState = STATE_WITHOUT_TASKS) -> f.Stepped:
     return stepped(e.MasterStateRead(state=state, subscription=1))
 
 
-def heard(task: str, state: TaskState = TaskState.RUNNING) -> f.Stepped:
+def task_reported(task: str, state: TaskState = TaskState.RUNNING) -> f.Stepped:
     return stepped(updated(task, state))
 
 
@@ -259,7 +264,7 @@ def progressed(at: float = 10.0) -> f.Stepped:
     return stepped(e.ProgressMade(member="etcd-1"), now=at)
 
 
-def namesake(*tasks: str) -> MasterState:
+def state_with_namesake(*tasks: str) -> MasterState:
     """Return a master state in which another framework of the same name runs these tasks."""
     listed = tuple(
         ListedTask(id=t, agent_id="z", executor_id=t, state=TaskState.RUNNING, labels={})
@@ -268,7 +273,7 @@ def namesake(*tasks: str) -> MasterState:
     other = ListedFramework(
         id="other", name="etcd-simulated", active=True, connected=True, tasks=listed
     )
-    return evolve(NOWHERE, frameworks=(OURS, other))
+    return evolve(STATE_WITHOUT_TASKS, frameworks=(OWN_FRAMEWORK, other))
 
 
 def etcd_started(number: int = 1, **changes: Any) -> f.EtcdStarted:
@@ -284,7 +289,7 @@ def etcd_started(number: int = 1, **changes: Any) -> f.EtcdStarted:
     return evolve(default, **changes)
 
 
-def order_heard(epoch: int, *, recorded: bool) -> f.ExecutorCommandReceived:
+def command_received(epoch: int, *, recorded: bool) -> f.ExecutorCommandReceived:
     return f.ExecutorCommandReceived(
         executor="etcd-1-1", epoch=epoch, epoch_seen=2, recorded=recorded
     )

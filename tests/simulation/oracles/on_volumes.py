@@ -7,7 +7,7 @@ from attrs import evolve
 from etcdmesos.mesos.resources import Resource, as_reserved, as_volume
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
-from tests.simulation.oracles.leaderships import obeyed
+from tests.simulation.oracles.leaderships import executed_by_master
 
 
 def volume(number: int) -> Resource:
@@ -21,7 +21,7 @@ def launched_on(number: int) -> f.MasterCallExecuted:
     """Return the fact that etcd-1 is launched on the volume of etcd-<number>."""
     launch = make.launch(make.THREE, 1)
     tasks = tuple(evolve(task, resources=(volume(number),)) for task in launch.tasks)
-    return obeyed(evolve(launch, tasks=tasks))
+    return executed_by_master(evolve(launch, tasks=tasks))
 
 
 GONE = f.Uninstalled(record_exists=False, alive=frozenset(), reserved=())
@@ -38,7 +38,7 @@ CASES = {
         "both run on agent-1:/v1",
     ),
     "members_have_their_own_volumes": (
-        (make.stored(make.THREE), launched_on(1), obeyed(make.launch(make.THREE))),
+        (make.stored(make.THREE), launched_on(1), executed_by_master(make.launch(make.THREE))),
         (make.stored(make.THREE), launched_on(4)),
         "etcd-1-1 is launched on the volume etcd-4.fw",
     ),

@@ -31,10 +31,10 @@ SCHEDULED = make.stepped(
 LEAVES = make.record(make.member(1, leaving="drain"), make.member(2), make.member(3))
 
 BEFORE, AFTER = ({"cpus": cpus, "mem": "256", "disk": "512"} for cpus in ("1", "2"))
-BACK = Rollout(began=1.0, goal="", former=BEFORE, undone=True)
+UNDONE_ROLLOUT = Rollout(began=1.0, goal="", former=BEFORE, undone=True)
 
 
-def launched_with(launch_config: dict[str, str], rollout: Rollout = BACK) -> Record:
+def launched_with(launch_config: dict[str, str], rollout: Rollout = UNDONE_ROLLOUT) -> Record:
     """Return a record of three members that were launched with `launch_config`."""
     members = tuple(
         evolve(m, tasks=tuple(evolve(task, given=launch_config) for task in m.tasks))
@@ -43,7 +43,7 @@ def launched_with(launch_config: dict[str, str], rollout: Rollout = BACK) -> Rec
     return evolve(make.THREE, members=members, rollout=rollout)
 
 
-LAUNCH = make.released(make.launch())
+LAUNCH = make.sent(make.launch())
 CASES = {
     "the_drained_serve_on": (
         (make.stepped(None, KILL), ENDS),
@@ -66,8 +66,8 @@ CASES = {
         "etcd-1-1 is not launched with the resources from before the rollout",
     ),
     "the_way_back_has_an_end": (
-        (make.stored(launched_with(BEFORE, evolve(BACK, stopped=UNDONE))),),
-        (make.stored(launched_with(AFTER, evolve(BACK, stopped=UNDONE))),),
+        (make.stored(launched_with(BEFORE, evolve(UNDONE_ROLLOUT, stopped=UNDONE))),),
+        (make.stored(launched_with(AFTER, evolve(UNDONE_ROLLOUT, stopped=UNDONE))),),
         "the rollout counts as undone, but etcd-1 still has its settings",
     ),
 }

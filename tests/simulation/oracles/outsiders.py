@@ -18,13 +18,13 @@ from tests.simulation.oracles import make
 from tests.simulation.oracles.reseedings import SEEDING
 
 
-def outside(number: int) -> Member:
+def external_member(number: int) -> Member:
     member = make.member(number, id=f"id-{number}", tasks=(), agent_id="")
     urls = (f"http://m{number}:2380",)
     return evolve(member, outside=ExternalUrls(peer_urls=urls, client_url=f"http://m{number}:2379"))
 
 
-def invited(number: int) -> Member:
+def external_learner(number: int) -> Member:
     """Return an external learner that the scheduler has not seen running."""
     learner = make.learner(number, step=Step.LAUNCHING, agent_id="")
     return evolve(learner, outside=ExternalUrls(peer_urls=(f"http://m{number}:2380",)))
@@ -41,25 +41,28 @@ def moving(*members: Member, stage: MoveStage = MoveStage.IN) -> f.Stored:
 
 ONE, TWO = make.member(1), make.member(2)
 ADDED = make.member(4, role=Role.LEARNER, step=Step.ADDING, tasks=())
-REMOVE = make.released(make.remove(3))
+REMOVE = make.sent(make.remove(3))
 
 CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
     "nothing_is_seeded_beside_outsiders": (
         (make.stored(evolve(make.SERVED, reseed=SEEDING)),),
-        (make.stored(evolve(make.SERVED, members=(ONE, TWO, outside(3)), reseed=SEEDING)),),
+        (make.stored(evolve(make.SERVED, members=(ONE, TWO, external_member(3)), reseed=SEEDING)),),
         "etcd-3 is chosen as the seed member, but etcd-3 may serve the old cluster",
     ),
     "the_last_outsider_stays": (
         (
-            *(moving(ONE, TWO, outside(3), stage=MoveStage.FINISHING), REMOVE),
-            *(moving(ONE, TWO, evolve(outside(3), leaving=BY_OPERATOR)), REMOVE),
+            *(moving(ONE, TWO, external_member(3), stage=MoveStage.FINISHING), REMOVE),
+            *(moving(ONE, TWO, evolve(external_member(3), leaving=BY_OPERATOR)), REMOVE),
         ),
-        (moving(ONE, TWO, outside(3)), REMOVE),
+        (moving(ONE, TWO, external_member(3)), REMOVE),
         "etcd-3, the last external member, is removed without confirmation",
     ),
     "outsiders_are_exchanged_one_by_one": (
-        (moving(ONE, TWO, outside(3)), moving(ONE, TWO, outside(3), ADDED)),
-        (moving(ONE, TWO, outside(3), outside(5)), moving(ONE, TWO, outside(3), outside(5), ADDED)),
+        (moving(ONE, TWO, external_member(3)), moving(ONE, TWO, external_member(3), ADDED)),
+        (
+            moving(ONE, TWO, external_member(3), external_member(5)),
+            moving(ONE, TWO, external_member(3), external_member(5), ADDED),
+        ),
         "etcd-4 is added to 4 voters, but the cluster size is 3",
     ),
 }

@@ -23,7 +23,7 @@ MEASURING = Reseed(generation=2, stage=ReseedStage.MEASURING, began=1.0, why="w"
 HOLDING = evolve(MEASURING, stage=ReseedStage.HOLDING)
 CHOSEN = SeedSnapshot(sha256="ab", revision=5, commit_index=8, bump=1000)
 SEEDING = evolve(MEASURING, stage=ReseedStage.SEEDING, seed="etcd-3", chosen=CHOSEN, proven=True)
-TOLD = CompletedReseed(
+COMPLETED = CompletedReseed(
     generation=2,
     at=1.0,
     why="w",
@@ -40,19 +40,19 @@ NEW = evolve(
     generation=2,
     cluster_id="c2",
     members=(evolve(SERVED.members[2], generation=2, id="new"),),
-    reseeds=(TOLD,),
+    reseeds=(COMPLETED,),
 )
-LINKS = (make.stepped(e.LeadershipGained()), make.subscribed())
-DEAD = tuple(make.heard(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2))
+CONNECTED = (make.stepped(e.LeadershipGained()), make.subscribed())
+DEAD = tuple(make.task_reported(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2))
 
 
-def having(reseed: Reseed) -> f.Stored:
+def stored_reseed(reseed: Reseed) -> f.Stored:
     return make.stored(evolve(SERVED, reseed=reseed))
 
 
-def ordered(order: orders.Order) -> f.CommandSent:
+def sent_to_executor(order: orders.Order) -> f.CommandSent:
     data = orders.encode(order)
-    return make.released(c.SendMessage(executor_id="x", agent_id="a", data=data))
+    return make.sent(c.SendMessage(executor_id="x", agent_id="a", data=data))
 
 
 def reported(
@@ -91,8 +91,8 @@ def wrote(key: str, revision: int, token: str = "t1", index: int = 0) -> f.Write
 
 
 COMMITTED = make.stepped(e.ProgressMade(member="etcd-3"))
-FLIPPED = (make.etcd_started(1), having(SEEDING), seed_started(), make.stored(NEW))
-BOTH_ENDED = evolve(
+RESEEDED = (make.etcd_started(1), stored_reseed(SEEDING), seed_started(), make.stored(NEW))
+FIRST_EXITED = evolve(
     SERVED,
     members=(
         *(
@@ -102,7 +102,7 @@ BOTH_ENDED = evolve(
         *SERVED.members[1:],
     ),
 )
-BEGUN = make.stored(evolve(BOTH_ENDED, reseed=MEASURING))
+BEGUN = make.stored(evolve(FIRST_EXITED, reseed=MEASURING))
 COLLECTED = f.SandboxCollected(path="agent-1:/s")
 HOLD = orders.Hold(task_id="etcd-3-1", epoch=1, generation=2, in_force=1)
 MOVED = f.DataMoved(host="a", source="/s/data/m", target="/s/aside/m-2", content="1")
@@ -115,43 +115,43 @@ MEASURES = make.stepped(
 
 CASES = {
     "the_connected_reseed": (
-        (*LINKS, MEASURES),
+        (*CONNECTED, MEASURES),
         (MEASURES,),
         "a reseed is measuring while the scheduler is not connected",
     ),
     "orders_are_on_record": (
-        (having(HOLDING), ordered(HOLD)),
-        (having(MEASURING), ordered(HOLD)),
+        (stored_reseed(HOLDING), sent_to_executor(HOLD)),
+        (stored_reseed(MEASURING), sent_to_executor(HOLD)),
         "Hold is sent, but the saved stage is measuring",
     ),
     "reseeds_only_when_quorum_is_gone": (
-        (*LINKS, make.stored(SERVED), *DEAD, having(MEASURING)),
-        (*LINKS, make.stored(SERVED), make.probed("etcd-3"), having(MEASURING)),
+        (*CONNECTED, make.stored(SERVED), *DEAD, stored_reseed(MEASURING)),
+        (*CONNECTED, make.stored(SERVED), make.probed("etcd-3"), stored_reseed(MEASURING)),
         "a reseed is measuring, but etcd-3 recently reported a leader",
     ),
     "reseeds_wait_for_data": (
-        (*LINKS, make.etcd_started(1), make.stored(BOTH_ENDED), COLLECTED, BEGUN),
-        (*LINKS, make.etcd_started(1), make.stored(BOTH_ENDED), BEGUN),
+        (*CONNECTED, make.etcd_started(1), make.stored(FIRST_EXITED), COLLECTED, BEGUN),
+        (*CONNECTED, make.etcd_started(1), make.stored(FIRST_EXITED), BEGUN),
         "a reseed starts without waiting for etcd-1, whose data is in agent-1:/s/data/etcd-1",
     ),
     "others_are_dead_or_held": (
-        (having(HOLDING), DEAD[0], reported(2), reported(3), having(SEEDING)),
-        (having(HOLDING), reported(3), having(SEEDING)),
+        (stored_reseed(HOLDING), DEAD[0], reported(2), reported(3), stored_reseed(SEEDING)),
+        (stored_reseed(HOLDING), reported(3), stored_reseed(SEEDING)),
         "the reseed from etcd-3 is marked as proven, but the old quorum may still serve",
     ),
     "the_proven_serve_alone": (
-        (*FLIPPED, f.Committed(token="t2", by_hand=False)),
-        (*FLIPPED, f.Committed(token="t1", by_hand=False)),
+        (*RESEEDED, f.Committed(token="t2", by_hand=False)),
+        (*RESEEDED, f.Committed(token="t1", by_hand=False)),
         "t1 still commits, although generation 2 was marked as proven safe",
     ),
     "reseeds_are_told": (
-        (having(SEEDING), make.stored(NEW)),
-        (having(SEEDING), make.stored(evolve(NEW, reseeds=()))),
+        (stored_reseed(SEEDING), make.stored(NEW)),
+        (stored_reseed(SEEDING), make.stored(evolve(NEW, reseeds=()))),
         "generation 2 is current, but the reseed is not reported",
     ),
     "the_best_is_the_seed": (
-        (having(HOLDING), reported(2, index=7), reported(3), having(SEEDING)),
-        (having(HOLDING), reported(2, index=9), reported(3), having(SEEDING)),
+        (stored_reseed(HOLDING), reported(2, index=7), reported(3), stored_reseed(SEEDING)),
+        (stored_reseed(HOLDING), reported(2, index=9), reported(3), stored_reseed(SEEDING)),
         "seed member etcd-3 ends at (0, 8), but etcd-2 has (0, 9)",
     ),
     "the_held_stay_down": (
@@ -160,13 +160,13 @@ CASES = {
         "its member is held",
     ),
     "holds_come_before_seeds": (
-        (make.etcd_started(1), having(SEEDING), seed_started()),
-        (make.etcd_started(1), make.etcd_started(2), having(SEEDING), seed_started()),
+        (make.etcd_started(1), stored_reseed(SEEDING), seed_started()),
+        (make.etcd_started(1), make.etcd_started(2), stored_reseed(SEEDING), seed_started()),
         "starts as the seed while etcd-1, etcd-2 run",
     ),
     "seeds_are_new_clusters": (
-        (having(SEEDING), seed_started()),
-        (having(SEEDING), seed_started(cluster_id="c1")),
+        (stored_reseed(SEEDING), seed_started()),
+        (stored_reseed(SEEDING), seed_started(cluster_id="c1")),
         "on data of cluster c1",
     ),
     "only_copies_are_forced": (
@@ -175,13 +175,13 @@ CASES = {
         "--force-new-cluster is run on a:/s",
     ),
     "announced_when_verified": (
-        (having(SEEDING), probed_as_new(), listed_as_new(), COMMITTED, make.stored(NEW)),
-        (having(SEEDING), probed_as_new(), listed_as_new(), make.stored(NEW)),
+        (stored_reseed(SEEDING), probed_as_new(), listed_as_new(), COMMITTED, make.stored(NEW)),
+        (stored_reseed(SEEDING), probed_as_new(), listed_as_new(), make.stored(NEW)),
         "was not seen to commit",
     ),
     "attempts_have_their_own_generations": (
-        (having(SEEDING), having(evolve(HOLDING, generation=3))),
-        (having(SEEDING), having(evolve(SEEDING, seed="etcd-2"))),
+        (stored_reseed(SEEDING), stored_reseed(evolve(HOLDING, generation=3))),
+        (stored_reseed(SEEDING), stored_reseed(evolve(SEEDING, seed="etcd-2"))),
         "both seeds of generation 2",
     ),
     "what_is_set_aside_is_kept": (
@@ -190,8 +190,8 @@ CASES = {
         "a:/s/aside/m-2 is gone",
     ),
     "losses_are_admitted": (
-        (wrote("k", 6, index=9), *FLIPPED, make.settled(NEW)),
-        (wrote("k", 5, index=9), *FLIPPED, make.settled(NEW)),
+        (wrote("k", 6, index=9), *RESEEDED, make.settled(NEW)),
+        (wrote("k", 5, index=9), *RESEEDED, make.settled(NEW)),
         "k of revision 5 is missing, but losses were reported only above revision 5",
     ),
 }

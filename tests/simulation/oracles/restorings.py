@@ -18,7 +18,7 @@ from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.options import Options
 from tests.cluster.make import restored
 from tests.simulation.oracles import backed_up, make
-from tests.simulation.oracles.reseedings import ordered
+from tests.simulation.oracles.reseedings import sent_to_executor
 
 NAME = backed_up.name()
 POINT = RestorePoint(name=NAME, revision=1, taken_at=0.0, size=1, sha256="ab")
@@ -43,7 +43,7 @@ SERVED = evolve(
         for m in make.SERVED.members
     ),
 )
-TOLD = restored(
+COMPLETED = restored(
     2,
     "etcd-4",
     source=NAME,
@@ -55,14 +55,14 @@ NEW = evolve(
     generation=2,
     cluster_id="c2",
     members=(evolve(SEED, step=MemberStep.VOTER, id="new"),),
-    restores=(TOLD,),
+    restores=(COMPLETED,),
 )
-LINKS = (make.stepped(e.LeadershipGained()), make.subscribed())
-DEAD = tuple(make.heard(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2, 3))
-ORDERED = make.stepped(e.RestoreAsked(number=1))
-COUNTS = backed_up.counts()
+CONNECTED = (make.stepped(e.LeadershipGained()), make.subscribed())
+DEAD = tuple(make.task_reported(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2, 3))
+REQUESTED = make.stepped(e.RestoreAsked(number=1))
+BACKED_UP = backed_up.completed()
 CHECKED = make.stepped(e.BackupChecked(source=Source(), point=POINT))
-LOST = (*LINKS, make.stored(SERVED), *DEAD)
+LOST = (*CONNECTED, make.stored(SERVED), *DEAD)
 
 
 def restoring(restore: Restore, *members: Any, **changes: Any) -> Record:
@@ -75,7 +75,7 @@ def stored(restore: Restore, *members: Any, **changes: Any) -> f.Stored:
     return make.stored(restoring(restore, *members, **changes))
 
 
-def given_up(restore: Restore = FAILED, **changes: Any) -> f.Stored:
+def abandoned(restore: Restore = FAILED, **changes: Any) -> f.Stored:
     return make.stored(evolve(SERVED, restore=restore, **changes))
 
 
@@ -98,7 +98,7 @@ def started(**changes: Any) -> f.EtcdStarted:
 
 
 def launched(record: Record) -> f.CommandSent:
-    return make.released(make.launch(record))
+    return make.sent(make.launch(record))
 
 
 def ended(
@@ -143,44 +143,44 @@ FETCH = orders.FetchBackup(
     seconds=1.0,
     idle_seconds=1.0,
 )
-BEGUN = (*LOST, ORDERED, COUNTS, stored(CHOOSING))
+BEGUN = (*LOST, REQUESTED, BACKED_UP, stored(CHOOSING))
 SEEDED = (*BEGUN, CHECKED, stored(FETCHING, SEED), stored(SEEDING, SEED))
 RESTORED = (*SEEDED, restored(), started(), make.stored(NEW))
 
-BEFORE = backed_up.name(13)
-SET_BACK = Reseed(
+UNDO_BACKUP = backed_up.name(13)
+ROLLBACK = Reseed(
     generation=2,
     stage=ReseedStage.HOLDING,
     began=1.0,
     why="w",
     by_operator=True,
     point=POINT,
-    before=BEFORE,
+    before=UNDO_BACKUP,
 )
-OVER_LIVING = make.stepped(e.RestoreAsked(number=1, over_living=True))
-ALIVE = (*LINKS, make.stored(make.SERVED), COUNTS, OVER_LIVING, CHECKED)
-STOPPED = make.stored(evolve(make.SERVED, reseed=SET_BACK))
-SAVED = (*ALIVE, backed_up.counts(hour=13), STOPPED)
-BACK = evolve(NEW, restores=(evolve(TOLD, before=BEFORE),))
+ROLLBACK_REQUESTED = make.stepped(e.RestoreAsked(number=1, over_living=True))
+ALIVE = (*CONNECTED, make.stored(make.SERVED), BACKED_UP, ROLLBACK_REQUESTED, CHECKED)
+STOPPED = make.stored(evolve(make.SERVED, reseed=ROLLBACK))
+SAVED = (*ALIVE, backed_up.completed(hour=13), STOPPED)
+ROLLED_BACK = evolve(NEW, restores=(evolve(COMPLETED, before=UNDO_BACKUP),))
 
 CASES = {
     "the_living_are_set_back_when_asked": (
         SAVED,
         (*ALIVE, STOPPED),
-        f"without a valid undo backup ({BEFORE})",
+        f"without a valid undo backup ({UNDO_BACKUP})",
     ),
     "setting_back_is_told": (
-        (*SAVED, make.stored(BACK)),
+        (*SAVED, make.stored(ROLLED_BACK)),
         (*SAVED, make.stored(NEW)),
         "with the undo backup",
     ),
     "only_the_lost_are_restored": (
-        (*LOST, ORDERED, stored(CHOOSING)),
-        (*LINKS, make.stored(SERVED), *DEAD[1:], ORDERED, stored(CHOOSING)),
+        (*LOST, REQUESTED, stored(CHOOSING)),
+        (*CONNECTED, make.stored(SERVED), *DEAD[1:], REQUESTED, stored(CHOOSING)),
         "a restore starts, but etcd-1 was never reported dead",
     ),
     "restores_are_wanted": (
-        (*LOST, ORDERED, stored(CHOOSING)),
+        (*LOST, REQUESTED, stored(CHOOSING)),
         (*LOST, stored(CHOOSING)),
         "a manual restore starts, but the operator did not request it",
     ),
@@ -191,7 +191,7 @@ CASES = {
     ),
     "older_ones_are_allowed": (
         (*BEGUN, CHECKED, stored(CHOSEN)),
-        (*BEGUN, backed_up.counts(hour=13), CHECKED, stored(CHOSEN)),
+        (*BEGUN, backed_up.completed(hour=13), CHECKED, stored(CHOSEN)),
         f"but {backed_up.name(13)} is newer",
     ),
     "nothing_begins_empty": (
@@ -225,8 +225,8 @@ CASES = {
         "generation 2 is current, but the restore is not reported",
     ),
     "failed_restores_change_nothing": (
-        (*BEGUN, given_up()),
-        (*BEGUN, given_up(members=SERVED.members[1:])),
+        (*BEGUN, abandoned()),
+        (*BEGUN, abandoned(members=SERVED.members[1:])),
         "a restore was abandoned, but etcd-1 has changed in the record",
     ),
     "the_restored_have_it_all": (
@@ -239,22 +239,22 @@ CASES = {
 
 UNASKED = evolve(CHOOSING, by_operator=False)
 NEXT_YEAR = evolve(UNASKED, began=1e9)
-AGAIN = make.stored(evolve(NEW, restores=(evolve(TOLD, at=50.0),)))
+AGAIN = make.stored(evolve(NEW, restores=(evolve(COMPLETED, at=50.0),)))
 REFUSED = (
-    ("only_the_lost_are_restored", (*DEAD, ORDERED, BEGINS), "is not connected"),
+    ("only_the_lost_are_restored", (*DEAD, REQUESTED, BEGINS), "is not connected"),
     (
         "only_the_lost_are_restored",
-        (*LOST, ORDERED, stored(CHOOSING, lost_members=make.SERVED.members)),
+        (*LOST, REQUESTED, stored(CHOOSING, lost_members=make.SERVED.members)),
         "a restore starts, but the record omits that etcd-1 has exited",
     ),
     (
         "only_the_lost_are_restored",
-        (make.etcd_started(1), *LOST, ORDERED, stored(CHOOSING)),
+        (make.etcd_started(1), *LOST, REQUESTED, stored(CHOOSING)),
         "a restore starts while etcd-1 is running",
     ),
     (
         "only_the_lost_are_restored",
-        (*LOST, ORDERED, stored(CHOOSING, lost_members=SERVED.members[1:])),
+        (*LOST, REQUESTED, stored(CHOOSING, lost_members=SERVED.members[1:])),
         "a restore starts, but the record omits that etcd-1 has exited",
     ),
     (
@@ -264,12 +264,18 @@ REFUSED = (
     ),
     (
         "the_living_are_set_back_when_asked",
-        (*LOST, COUNTS, STOPPED),
+        (*LOST, BACKED_UP, STOPPED),
         "the cluster is rolled back to",
     ),
     (
         "the_living_are_set_back_when_asked",
-        (*LINKS, make.stored(make.SERVED), backed_up.counts(hour=13), OVER_LIVING, STOPPED),
+        (
+            *CONNECTED,
+            make.stored(make.SERVED),
+            backed_up.completed(hour=13),
+            ROLLBACK_REQUESTED,
+            STOPPED,
+        ),
         "was not read back",
     ),
     (
@@ -288,7 +294,7 @@ REFUSED = (
     ),
     (
         "restores_are_wanted",
-        (given_up(), stored(NEXT_YEAR)),
+        (abandoned(), stored(NEXT_YEAR)),
         "an abandoned restore starts again: it was damaged",
     ),
     (
@@ -298,7 +304,7 @@ REFUSED = (
     ),
     (
         "only_what_was_read_back_is_restored",
-        (*LOST, ORDERED, stored(CHOOSING), CHECKED, stored(CHOSEN)),
+        (*LOST, REQUESTED, stored(CHOOSING), CHECKED, stored(CHOSEN)),
         "is chosen for a restore, but is not a verified backup",
     ),
     (
@@ -316,7 +322,7 @@ REFUSED = (
         (*BEGUN, CHECKED, stored(evolve(CHOSEN, refused={backed_up.name(13): "is damaged"}))),
         "is chosen for a restore instead of",
     ),
-    ("nothing_begins_empty", (given_up(), launched(make.LAUNCHING)), "is failed"),
+    ("nothing_begins_empty", (abandoned(), launched(make.LAUNCHING)), "is failed"),
     (
         "attempts_to_restore_are_new",
         (*BEGUN, stored(FETCHING, SEED), stored(FETCHING, make.member(5, generation=2))),
@@ -340,18 +346,18 @@ REFUSED = (
     ),
     (
         "restores_are_told",
-        (*RESTORED[:-1], make.stored(evolve(NEW, restores=(evolve(TOLD, past=()),)))),
+        (*RESTORED[:-1], make.stored(evolve(NEW, restores=(evolve(COMPLETED, past=()),)))),
         "the location of the data of etcd-1 is not reported",
     ),
     (
         "failed_restores_change_nothing",
-        (*BEGUN, given_up(evolve(FAILED, failure=""))),
+        (*BEGUN, abandoned(evolve(FAILED, failure=""))),
         "a restore was abandoned without a reason",
     ),
-    ("orders_are_on_record", (stored(SEEDING, SEED), ordered(FETCH)), "is seeding"),
+    ("orders_are_on_record", (stored(SEEDING, SEED), sent_to_executor(FETCH)), "is seeding"),
     (
         "orders_are_on_record",
-        (stored(FETCHING, SEED), ordered(evolve(FETCH, task_id="etcd-9-1"))),
+        (stored(FETCHING, SEED), sent_to_executor(evolve(FETCH, task_id="etcd-9-1"))),
         "FetchBackup of generation 2 is sent to etcd-9-1, which is not in the record",
     ),
     (
@@ -372,16 +378,16 @@ SURVIVOR = f.BackupCompleted(
     manifest=backed_up.manifest(13, survivor=True, revision=0), sound=True, revision=0
 )
 ACCEPTED = (
-    ("restores_are_wanted", (given_up(), ORDERED, stored(CHOOSING))),
+    ("restores_are_wanted", (abandoned(), REQUESTED, stored(CHOOSING))),
     (
         "only_what_was_read_back_is_restored",
         (*BEGUN, CHECKED, stored(CHOSEN), stored(FETCHING, SEED)),
     ),
     ("older_ones_are_allowed", (*BEGUN, SURVIVOR, CHECKED, stored(CHOSEN))),
-    ("orders_are_on_record", (stored(FETCHING, SEED), ordered(FETCH))),
+    ("orders_are_on_record", (stored(FETCHING, SEED), sent_to_executor(FETCH))),
     ("executors_obey_the_highest_epoch", (*SEEDED, started(epoch_seen=3))),
-    ("the_removed_stay_out", (*BEGUN, given_up())),
-    ("only_the_lost_are_restored", (*LOST, ORDERED, BEGINS)),
+    ("the_removed_stay_out", (*BEGUN, abandoned())),
+    ("only_the_lost_are_restored", (*LOST, REQUESTED, BEGINS)),
     ("it_ends_well", (ended(),)),
     ("it_ends_well", (ended(AUTOMATIC, restore=FAILED),)),
     ("it_ends_well", (ended(FROM, make.record(restore=FAILED), "bootstrapping"),)),

@@ -112,7 +112,7 @@ def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
 def test_a_member_with_tls_may_start_only_if_the_highest_epoch_certified_it(
     certified_by: int, refused: bool
 ) -> None:
-    certificate = evolve(make.order_heard(certified_by, recorded=False), certifies=True)
+    certificate = evolve(make.command_received(certified_by, recorded=False), certifies=True)
     trace = (certificate, make.etcd_started(1, epoch=1, epoch_seen=2))
     settings = evolve(make.OPTIONS, tls=True).settings()
     said = make.verdict("executors_obey_the_highest_epoch", *trace, settings=settings)

@@ -8,7 +8,7 @@ from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
 from tests.simulation.oracles.replaced_records import REBUILT, rebuilt
 
-LAUNCH = (make.stored(make.LAUNCHING), make.released(make.launch()))
+LAUNCH = (make.stored(make.LAUNCHING), make.sent(make.launch()))
 
 
 def test_only_the_rebuild_itself_may_skip_generations() -> None:

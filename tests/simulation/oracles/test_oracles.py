@@ -46,7 +46,7 @@ JOINING = evolve(
 ACCOUNTED = (
     make.subscribed(),
     make.state_read(),
-    *(make.heard(f"etcd-{n}-1") for n in (1, 2, 3)),
+    *(make.task_reported(f"etcd-{n}-1") for n in (1, 2, 3)),
 )
 SERVING = (*(make.probed(f"etcd-{n}") for n in (1, 2, 3)), make.progressed())
 
@@ -139,11 +139,11 @@ CASES = {
         says="etcd-1 on forbidden breaks hostname:UNLIKE:forbidden",
     ),
     "launches_stay_within_the_size": Case(
-        keeps=(make.stored(make.LAUNCHING), make.released(make.launch())),
+        keeps=(make.stored(make.LAUNCHING), make.sent(make.launch())),
         breaks=(
             make.stored(make.LAUNCHING),
-            make.released(make.launch()),
-            make.released(make.launch(make.record(make.member(4)))),
+            make.sent(make.launch()),
+            make.sent(make.launch(make.record(make.member(4)))),
         ),
         says="4 tasks may run",
     ),
@@ -157,13 +157,13 @@ CASES = {
         says="both run an etcd on agent-1",
     ),
     "launches_are_on_record": Case(
-        keeps=(make.stored(make.LAUNCHING), make.released(make.launch())),
-        breaks=(make.released(make.launch()), make.stored(make.LAUNCHING)),
+        keeps=(make.stored(make.LAUNCHING), make.sent(make.launch())),
+        breaks=(make.sent(make.launch()), make.stored(make.LAUNCHING)),
         says="etcd-1-1 is launched, but is not in the saved record",
     ),
     "kills_are_on_record": Case(
-        keeps=(make.stored(REMOVING), make.released(KILL)),
-        breaks=(make.stored(make.THREE), make.released(KILL)),
+        keeps=(make.stored(REMOVING), make.sent(KILL)),
+        breaks=(make.stored(make.THREE), make.sent(KILL)),
         says="etcd-1-1 is killed while the record lists etcd-1 as voter",
     ),
     "epochs_have_one_holder": Case(
@@ -172,8 +172,8 @@ CASES = {
         says="share the epoch 1",
     ),
     "subscribes_after_takeover": Case(
-        keeps=(make.stored(make.THREE), make.released(c.Subscribe(framework_id=""))),
-        breaks=(make.stored(make.THREE), make.released(c.Subscribe(framework_id=""), process=2)),
+        keeps=(make.stored(make.THREE), make.sent(c.Subscribe(framework_id=""))),
+        breaks=(make.stored(make.THREE), make.sent(c.Subscribe(framework_id=""), process=2)),
         says="the scheduler subscribes before it has saved its own epoch",
     ),
     "executors_obey_the_highest_epoch": Case(
@@ -182,8 +182,11 @@ CASES = {
         says="etcd-1-1 accepts epoch 1 after it has seen 2",
     ),
     "the_deposed_order_nothing": Case(
-        keeps=(make.order_heard(epoch=1, recorded=False), make.order_heard(epoch=2, recorded=True)),
-        breaks=(make.order_heard(epoch=1, recorded=True),),
+        keeps=(
+            make.command_received(epoch=1, recorded=False),
+            make.command_received(epoch=2, recorded=True),
+        ),
+        breaks=(make.command_received(epoch=1, recorded=True),),
         says="etcd-1-1 accepts a command of epoch 1 after 2",
     ),
     "nothing_changes_without_links": Case(
@@ -203,12 +206,12 @@ CASES = {
     ),
     "only_the_proven_dead_are_dead": Case(
         keeps=(
-            *(make.heard(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2, 3)),
+            *(make.task_reported(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2, 3)),
             make.stepped(before=make.model(), after=make.model(phase="lost")),
         ),
         breaks=(
-            *(make.heard(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2)),
-            make.heard("etcd-3-1", TaskState.UNKNOWN),
+            *(make.task_reported(f"etcd-{n}-1", TaskState.FAILED) for n in (1, 2)),
+            make.task_reported("etcd-3-1", TaskState.UNKNOWN),
             make.stepped(before=make.model(), after=make.model(phase="lost")),
         ),
         says="etcd-3 counts as lost, but etcd-3-1 was never reported dead",
@@ -242,19 +245,19 @@ CASES = {
         ),
         breaks=(
             make.subscribed(),
-            make.state_read(make.namesake("t")),
+            make.state_read(make.state_with_namesake("t")),
             make.stepped(None, make.launch(), before=make.model(make.record())),
         ),
         says="a bootstrap starts although framework other has tasks",
     ),
     "only_the_hopeless_are_given_up": Case(
         keeps=(
-            make.heard("etcd-1-1", TaskState.STARTING),
+            make.task_reported("etcd-1-1", TaskState.STARTING),
             make.stepped(before=make.model(make.LAUNCHING), after=make.model(REMOVING)),
         ),
         breaks=(
-            make.heard("etcd-1-1", TaskState.STARTING),
-            make.heard("etcd-2-1", TaskState.STARTING),
+            make.task_reported("etcd-1-1", TaskState.STARTING),
+            make.task_reported("etcd-2-1", TaskState.STARTING),
             make.stepped(before=make.model(JOINING), after=make.model(REMOVING)),
         ),
         says="had started",
@@ -266,7 +269,7 @@ CASES = {
             ),
             make.stepped(now=12.0),
         ),
-        breaks=(make.heard("stray"), make.stepped(now=12.0)),
+        breaks=(make.task_reported("stray"), make.stepped(now=12.0)),
         says="stray is running and not in the record, but is not being killed",
     ),
     "no_stray_survives": Case(
@@ -492,10 +495,10 @@ def test_reseeding_while_a_member_denies_the_probes_is_a_violation() -> None:
     refusal = e.CommandFailed(command=probe, reason="etcdserver: user name is empty")
     said = make.verdict(
         "reseeds_only_when_quorum_is_gone",
-        *reseedings.LINKS,
+        *reseedings.CONNECTED,
         make.stored(reseedings.SERVED),
         make.stepped(refusal),
-        reseedings.having(reseedings.MEASURING),
+        reseedings.stored_reseed(reseedings.MEASURING),
     )
     assert "etcd-3 is running and refused to say whether there is a leader" in said
 
@@ -506,11 +509,11 @@ def test_a_commit_forbids_a_reseed_only_for_the_reseed_timeout(now: float, says:
     settings = evolve(make.SETTINGS, probe_interval=60.0, reseed_timeout=40.0)
     said = make.verdict(
         "reseeds_only_when_quorum_is_gone",
-        *reseedings.LINKS,
+        *reseedings.CONNECTED,
         make.stored(reseedings.SERVED),
         make.progressed(at=10.0),
         make.stepped(now=now),
-        reseedings.having(reseedings.MEASURING),
+        reseedings.stored_reseed(reseedings.MEASURING),
         settings=settings,
     )
     assert says in said
@@ -528,11 +531,11 @@ def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
     failure = make.stepped(e.CommandFailed(command=probe, reason="refused"), now=failed_at)
     verdict = make.verdict(
         "reseeds_only_when_quorum_is_gone",
-        *reseedings.LINKS,
+        *reseedings.CONNECTED,
         make.stored(reseedings.SERVED),
         *sorted([make.progressed(at=10.0), failure], key=lambda fact: fact.now),
         make.stepped(now=49.0),
-        reseedings.having(evolve(reseedings.MEASURING, by_operator=by_operator)),
+        reseedings.stored_reseed(evolve(reseedings.MEASURING, by_operator=by_operator)),
         settings=evolve(make.SETTINGS, probe_interval=60.0),
     )
     assert not verdict if accepted else "was committed 39.0 s ago" in verdict
@@ -562,7 +565,7 @@ def test_an_external_member_is_a_survivor_only_if_it_received_data(
     phase: str, joined: bool, says: str
 ) -> None:
     """The only voter is gone.  The external member's disk decides whether the cluster is lost."""
-    invited = outsiders.invited(2)
+    invited = outsiders.external_learner(2)
     record = evolve(make.SERVED, members=(make.member(1, sandbox="/s"), invited), target_size=1)
     rest = make.settled(
         model=make.model(record, phase, tasks={DEAD.task_id: DEAD}),

@@ -22,14 +22,22 @@ from etcdmesos.simulation.simulated.etcd.world import EtcdClient
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.leftover_moments import the_power_returns
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    phase,
+    run_until,
+    saved_record,
+)
+from tests.simulation.scenarios.returning_members import the_power_returns
 
 RESTORES = {"backup_interval": 1800.0, "restore_automatic": True}
 
 
 def _cluster_with_writes(cores: Cores | None, agents: int, **options: Any) -> World:
-    world = healthy(cores, agents, cluster_size=3, reseed_timeout=40.0, ping_timeout=5.0, **options)
+    world = healthy_cluster(
+        cores, agents, cluster_size=3, reseed_timeout=40.0, ping_timeout=5.0, **options
+    )
     world.run(20.0)
     return world
 
@@ -38,10 +46,11 @@ def an_old_record_returns(cores: Cores | None = None) -> World:
     """ZooKeeper is restored from a backup, and all members have been replaced since that backup."""
     world = _cluster_with_writes(cores, agents=4)
     old = len(world.records.history) - 1
-    for name in sorted(by_name(world)):
+    for name in sorted(executors_by_member(world)):
         world.operator.replace(0)
-        reach(
-            world, lambda gone=name: not durable(world).member(gone) and phase(world) == "healthy"
+        run_until(
+            world,
+            lambda gone=name: not saved_record(world).member(gone) and phase(world) == "healthy",
         )
     world.run(10.0)
     world.inject(RecordRolledBack(pick=old, seconds=0.0))
@@ -67,7 +76,7 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
     """All data stays on the disks, and the backup is older."""
     world = _cluster_with_writes(cores, agents=3, keeps_sandboxes=True, **RESTORES)
     world.inject(RecordLost(pick=0, seconds=0.0))
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     world.run(20.0)
     for executor in tuple(world.executors.running):
         executor.kill()
@@ -79,12 +88,12 @@ def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
     """Only the backups are left, and the scheduler starts with its usual flags."""
     world = _cluster_with_writes(cores, agents=3, backup_interval=1800.0, **options)
     lose_data(world, 3)
-    reach(world, lambda: phase(world) == "lost")
+    run_until(world, lambda: phase(world) == "lost")
     world.run(20.0)
     world.records.restore(None)
     world.restart_schedulers()
     world.run(400.0)
-    assert not durable(world).members
+    assert not saved_record(world).members
     world.operator.rebuild_when_asked()
     return world
 
@@ -108,7 +117,7 @@ def a_restored_site_is_lost(cores: Cores | None = None) -> World:
 
 def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
     """The only survivor is older than the backup, which is mounted within -reseed-timeout."""
-    world = healthy(cores, 3, cluster_size=3, reseed_timeout=300.0, backup_interval=1800.0)
+    world = healthy_cluster(cores, 3, cluster_size=3, reseed_timeout=300.0, backup_interval=1800.0)
     world.run(20.0)
     survivor, *others = sorted(world.executors.running, key=lambda e: bool(e.etcd.raft.leadership))
     for other in others:
@@ -122,7 +131,7 @@ def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
         other.kill()
     world.network.heal_all()
     world.run(OUTAGE_SECONDS + 60.0)
-    assert durable(world).reseeds[-1].backup
+    assert saved_record(world).reseeds[-1].backup
     return world
 
 
@@ -159,13 +168,13 @@ def a_successor_lacks_the_flag(cores: Cores | None = None) -> World:
 def the_operator_reseeds_beside_a_newer_backup(cores: Cores | None = None) -> World:
     """The request accepts only the loss of what is unreachable."""
     world = the_survivor_is_older_than_the_backup(cores, auto_reseed=False)
-    assert durable(world).reseeds[-1].by_operator
+    assert saved_record(world).reseeds[-1].by_operator
     return world
 
 
 def _run_until_next_write(world: World) -> None:
     written = world.workload.acknowledged
-    reach(world, lambda: world.workload.acknowledged > written)
+    run_until(world, lambda: world.workload.acknowledged > written)
 
 
 def all_members_hang(cores: Cores | None = None) -> World:
@@ -212,11 +221,11 @@ def a_deposed_leader_is_reseeded_and_the_others_return(cores: Cores | None = Non
     hosts = [other.container.host.name for other in _depose_the_leader(world)]
     for host in hosts:
         world.mesos.power_off(host)
-    reach(world, lambda: bool(durable(world).reseeds))
+    run_until(world, lambda: bool(saved_record(world).reseeds))
     for host in hosts:
         world.mesos.power_on(host)
     world.run(100.0)
-    assert any(0 < kept.base < kept.revision for kept in durable(world).leftovers)
+    assert any(0 < kept.base < kept.revision for kept in saved_record(world).leftovers)
     return world
 
 
@@ -227,7 +236,7 @@ def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> Wor
     if not world.options.change_log_interval:
         before = world.operator.restorable()
         world.operator.back_up()
-        reach(world, lambda: world.operator.restorable() != before)
+        run_until(world, lambda: world.operator.restorable() != before)
     world.run(5.0)
     for other in others:
         other.container.host.disk.delete(other.etcd.options.data_directory)

@@ -9,26 +9,28 @@ from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.faults.returning_data import boot_without_disk, mount
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import durable, healthy, phase, reach
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, phase, run_until, saved_record
 
 VOLUMES = {"volume_size": 4096.0}
 FULL_AGENTS = {**VOLUMES, "one_volume_per_agent": True, "backup_interval": 1800.0}
 
 
-def written_to(cores: Cores | None = None, size: int = 3, **options: Any) -> World:
+def cluster_with_writes(cores: Cores | None = None, size: int = 3, **options: Any) -> World:
     """Return a cluster with one member on each agent, and writes that no backup has."""
     timeouts = {"reseed_timeout": 60.0, "ping_timeout": 2.0}
-    world = healthy(cores, size, cluster_size=size, keeps_sandboxes=True, **timeouts, **options)
+    world = healthy_cluster(
+        cores, size, cluster_size=size, keeps_sandboxes=True, **timeouts, **options
+    )
     world.run(20.0)
     return world
 
 
 def without_disks(cores: Cores | None = None, **options: Any) -> World:
     """All agents have started without their disks, and the executors have found no data."""
-    world = written_to(cores, **options)
+    world = cluster_with_writes(cores, **options)
     for host in world.mesos.agents:
         boot_without_disk(world, host)
-    reach(world, lambda: phase(world) in ("lost", "restoring"))
+    run_until(world, lambda: phase(world) in ("lost", "restoring"))
     return world
 
 
@@ -46,12 +48,12 @@ def disks_are_mounted_late(cores: Cores | None = None, **options: Any) -> World:
 
 def declared_dead(cores: Cores | None = None, **options: Any) -> World:
     """All machines are off, and the operator has declared their members dead."""
-    world = written_to(cores, **options)
+    world = cluster_with_writes(cores, **options)
     for host in world.mesos.agents:
         world.mesos.power_off(host)
     world.run(25.0)
     world.operator.declare_dead()
-    reach(world, lambda: phase(world) == "lost")
+    run_until(world, lambda: phase(world) == "lost")
     return world
 
 
@@ -59,19 +61,19 @@ def volumes_return_during_a_restore(cores: Cores | None = None) -> World:
     """The returning volumes leave no room for the restore that the operator has requested."""
     world = declared_dead(cores, **FULL_AGENTS)
     world.operator.restore()
-    reach(world, lambda: phase(world) == "restoring")
+    run_until(world, lambda: phase(world) == "restoring")
     return world
 
 
 def volumes_return_after_the_record_is_lost(cores: Cores | None = None) -> World:
     """Only the backups seemed to be left, so the operator has requested a restore."""
-    world = written_to(cores, **FULL_AGENTS)
+    world = cluster_with_writes(cores, **FULL_AGENTS)
     for host in world.mesos.agents:
         world.mesos.power_off(host)
     world.run(25.0)
     world.mesos.fail_over()
     world.inject(RecordLost(pick=0, seconds=0.0))
-    reach(world, lambda: phase(world) == "restoring")
+    run_until(world, lambda: phase(world) == "restoring")
     for host in world.mesos.agents:
         world.mesos.power_on(host, new_id=True)
     return world
@@ -81,7 +83,7 @@ def the_declared_dead_return_after_a_restore(cores: Cores | None = None) -> Worl
     """Their volumes have writes that the backup lacks."""
     world = declared_dead(cores, size=1, backup_interval=1800.0, **VOLUMES)
     world.operator.restore()
-    reach(world, lambda: phase(world) == "restoring")
+    run_until(world, lambda: phase(world) == "restoring")
     world.heal()
     world.run(60.0)
     return world
@@ -89,9 +91,9 @@ def the_declared_dead_return_after_a_restore(cores: Cores | None = None) -> Worl
 
 def a_majority_is_not_found(**options: Any) -> tuple[World, list[str]]:
     """Return a world in which two of three agents have no disk, and those agents."""
-    world = written_to(**options)
+    world = cluster_with_writes(**options)
     late = hosts_with_executors(world)[1:]
     for host in late:
         boot_without_disk(world, host)
-    reach(world, lambda: sum(member.data_gone for member in durable(world).members) == 2)
+    run_until(world, lambda: sum(member.data_gone for member in saved_record(world).members) == 2)
     return world, late

@@ -16,9 +16,9 @@ from tests.support.waiting import TimedOut
 TOKEN = "etcd-cluster"
 HEARTBEAT, ELECTION = 40, 400
 """Raft's timing in milliseconds.  With less, a real leader on a busy machine is deposed."""
-PATIENCE = 10.0
+CALL_TIMEOUT = 10.0
 """Seconds a call waits by default."""
-SILENCE = 0.5
+SILENCE_TIMEOUT = 0.5
 """Seconds without a response to Status after which a member counts as silent."""
 HEALTHY_AFTER = 5.3
 """Seconds for which peers must be connected before etcd allows a membership change."""
@@ -64,7 +64,7 @@ class Cluster(Protocol):
     def peer_url(self, number: int) -> str: ...
     def wait(self, seconds: float) -> None: ...
 
-    def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError: ...
+    def status(self, number: int, timeout: float = CALL_TIMEOUT) -> MemberHealth | GatewayError: ...
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError: ...
     def get(self, number: int, key: str, *, serializable: bool) -> int | GatewayError: ...
     def progress(self, number: int) -> GatewayError | None: ...
@@ -120,7 +120,7 @@ def settled(cluster: Cluster, number: int) -> bool:
 
 def silent(cluster: Cluster, number: int) -> bool:
     """Return whether the member accepts connections but does not respond, even to Status."""
-    answer = cluster.status(number, SILENCE)
+    answer = cluster.status(number, SILENCE_TIMEOUT)
     return isinstance(answer, GatewayError) and answer.outcome is Outcome.UNKNOWN
 
 
@@ -140,7 +140,7 @@ def bootstrap(cluster: Cluster, size: int) -> None:
         until(cluster, lambda number=number: serves(cluster, number))  # type: ignore[misc]
 
 
-def written(cluster: Cluster, number: int, key: str) -> int:
+def put_until_acknowledged(cluster: Cluster, number: int, key: str) -> int:
     """Retry a put until it is acknowledged, and return its revision.
 
     An attempt whose response was lost may have been committed too.
@@ -164,7 +164,7 @@ def leader_of(cluster: Cluster, numbers: range | list[int]) -> int:
     return numbers[ids.index(statuses[0].leader)]
 
 
-def ends(cluster: Cluster, number: int) -> int:
+def wait_for_exit(cluster: Cluster, number: int) -> int:
     until(cluster, lambda: cluster.exit_status(number) is not None)
     status = cluster.exit_status(number)
     assert status is not None

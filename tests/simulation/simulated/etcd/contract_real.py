@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, ListedMember, MemberList
 from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.etcd.members import MemberHealth
-from tests.simulation.simulated.etcd.contract import ELECTION, HEARTBEAT, PATIENCE, TOKEN
+from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEARTBEAT, TOKEN
 from tests.support.real_etcd import EtcdProcess, binary, enable_users, etcdctl
 from tests.support.waiting import LIMIT, until
 
@@ -28,7 +28,7 @@ class Real:
 
     def __init__(self, version: str, folder: Path) -> None:
         self.version = version
-        self.timeout = PATIENCE
+        self.timeout = CALL_TIMEOUT
         self.folder = folder
         self._processes: dict[int, EtcdProcess] = {}
         self._snapshots = 0
@@ -92,7 +92,7 @@ class Real:
     def _gateway(self, number: int, timeout: float | None = None) -> Gateway:
         return Gateway(self._process(number).client_url, timeout or self.timeout)
 
-    def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError:
+    def status(self, number: int, timeout: float = CALL_TIMEOUT) -> MemberHealth | GatewayError:
         return _value_or_error(lambda: self._gateway(number, timeout).status())
 
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError:

@@ -10,7 +10,7 @@ from attrs import evolve
 from etcdmesos.adapters.etcd.gateway import GatewayError, ListedMember, MemberList
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.simulation.simulated.etcd import DataDirectory, Snapshot, Timing, Version, restore
-from tests.simulation.simulated.etcd.contract import ELECTION, HEARTBEAT, PATIENCE, TOKEN
+from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEARTBEAT, TOKEN
 from tests.simulation.simulated.etcd.simulated import World
 
 
@@ -19,7 +19,7 @@ class Simulated:
 
     def __init__(self, version: str, seed: int = 1) -> None:
         self.version = version
-        self.timeout = PATIENCE
+        self.timeout = CALL_TIMEOUT
         self.world = World(seed, version)
 
     def start(
@@ -71,13 +71,13 @@ class Simulated:
         self, number: int, call: str, *arguments: Any, timeout: float | None = None, **more: Any
     ) -> Any:
         """Call the client method named `call` on a member, and return its value or error."""
-        client = self.world.asking(timeout or self.timeout)
+        client = self.world.client_with_timeout(timeout or self.timeout)
         url = f"http://h{number}:2379"
         return self.world.ask(
             lambda *rest, **named: getattr(client, call)(url, *rest, **named), *arguments, **more
         )
 
-    def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError:
+    def status(self, number: int, timeout: float = CALL_TIMEOUT) -> MemberHealth | GatewayError:
         return self._call(number, "status", timeout=timeout)  # type: ignore[no-any-return]
 
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError:
@@ -110,7 +110,7 @@ class Simulated:
         return [self._call(number, "disarm", alarm) for alarm in alarms]
 
     def switch_users(self, number: int, on: bool) -> None:
-        root = evolve(self.world.asking(self.timeout), user=True)
+        root = evolve(self.world.client_with_timeout(self.timeout), user=True)
         url = f"http://h{number}:2379"
         assert self.world.ask(lambda done: root.set_auth_enabled(url, on, done)) is None
 

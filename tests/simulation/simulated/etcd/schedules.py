@@ -15,7 +15,7 @@ from etcdmesos.simulation.simulated.etcd.members import quorum
 from tests.simulation.simulated.etcd.simulated import World
 
 
-class Watch:
+class InvariantChecker:
     """Records and checks each term's leader, the applied entries and the acknowledged writes."""
 
     def __init__(self, world: World) -> None:
@@ -103,7 +103,7 @@ class Schedule:
             "snapshot_count": self.random.choice([100_000, 8]),
         }
         self.world.network.late_probability = self.random.choice([0.0, 0.3])
-        self.watch = Watch(self.world)
+        self.watch = InvariantChecker(self.world)
         self.initial = range(self.size)
         for number in self.initial:
             self.world.start(number, self.initial, **self.options)

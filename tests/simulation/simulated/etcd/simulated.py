@@ -77,7 +77,7 @@ class World:
         self.until(lambda: answers, 20.0)
         return answers[0]
 
-    def asking(self, timeout: float) -> EtcdClient:
+    def client_with_timeout(self, timeout: float) -> EtcdClient:
         """Return a copy of the client that waits for `timeout` seconds."""
         return evolve(self.client, timeout=timeout)
 

@@ -12,7 +12,6 @@ from etcdmesos.simulation.simulated.etcd import Version
 from tests.simulation.simulated.etcd.contract import (
     Cluster,
     bootstrap,
-    ends,
     error,
     health,
     leader_of,
@@ -20,6 +19,7 @@ from tests.simulation.simulated.etcd.contract import (
     serves,
     silent,
     until,
+    wait_for_exit,
 )
 
 
@@ -45,7 +45,7 @@ def test_a_member_without_data_cannot_join_absent_peers_or_rejoin_its_cluster(
 ) -> None:
     """The data directory determines a member's identity.  Without one, the peers' list does."""
     cluster.start(0, [0, 1], state="existing")
-    assert ends(cluster, 0) == 1
+    assert wait_for_exit(cluster, 0) == 1
     assert cluster.logged(0, "cannot fetch cluster info from peer urls")
     cluster.wipe(0)
     bootstrap(cluster, 3)
@@ -55,12 +55,12 @@ def test_a_member_without_data_cannot_join_absent_peers_or_rejoin_its_cluster(
     cluster.kill(follower)
     cluster.wipe(follower)
     cluster.start(follower, range(3))
-    assert ends(cluster, follower) == 1
+    assert wait_for_exit(cluster, follower) == 1
     assert cluster.logged(follower, "has already been bootstrapped")
     # With "existing" it gets its old ID, and the leader expects the entries it once acknowledged.
     cluster.wipe(follower)
     cluster.start(follower, range(3), state="existing")
-    assert ends(cluster, follower) == 2
+    assert wait_for_exit(cluster, follower) == 2
     assert cluster.logged(follower, "Was the raft log corrupted, truncated, or lost?")
 
 
@@ -150,7 +150,7 @@ def test_force_new_cluster_keeps_the_cluster_id(cluster: Cluster) -> None:
     assert cluster.get(1, "k39", serializable=False) == 41
     assert cluster.put(1, "new") == 42
     cluster.start(0, range(3))
-    assert ends(cluster, 0) in (0, 1)
+    assert wait_for_exit(cluster, 0) in (0, 1)
     assert cluster.logged(0, "the member has been permanently removed from the cluster")
 
 

@@ -14,7 +14,6 @@ from tests.simulation.simulated.etcd.contract import (
     NOTICED_AFTER,
     Cluster,
     bootstrap,
-    ends,
     error,
     health,
     leader_of,
@@ -22,6 +21,7 @@ from tests.simulation.simulated.etcd.contract import (
     serves,
     silent,
     until,
+    wait_for_exit,
 )
 
 
@@ -135,14 +135,16 @@ def test_changes_need_connected_voters_and_removed_members_cannot_return(cluster
 
     # One of four is removed while it runs, and exits.
     forget(cluster, leader, ids[removed])
-    assert ends(cluster, removed) == 0
+    assert wait_for_exit(cluster, removed) == 0
     assert cluster.logged(removed, "the member has been permanently removed from the cluster")
     assert error(cluster.remove(leader, ids[removed])) == NOT_FOUND
     cluster.start(removed, range(5))
-    assert ends(cluster, removed) in ((0,) if cluster.version.startswith("3.4") else (0, 1))
+    assert wait_for_exit(cluster, removed) in (
+        (0,) if cluster.version.startswith("3.4") else (0, 1)
+    )
     cluster.wipe(removed)
     cluster.start(removed, range(5), state="existing")
-    assert ends(cluster, removed) == 1
+    assert wait_for_exit(cluster, removed) == 1
     assert cluster.logged(removed, "member count is unequal")
 
     # One of three is dead: no version adds, because three of the four would have to be connected.
@@ -170,7 +172,7 @@ def test_the_last_voter_may_forget_a_removal(cluster: Cluster) -> None:
     cluster.wait(HEALTHY_AFTER)
     last = leader_of(cluster, range(2))
     assert cluster.remove(last, health(cluster, 1 - last).member_id) is None
-    assert ends(cluster, 1 - last) == 0
+    assert wait_for_exit(cluster, 1 - last) == 0
     cluster.kill(last)
     cluster.start(last)
     until(cluster, lambda: silent(cluster, last))

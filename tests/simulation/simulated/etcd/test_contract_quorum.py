@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome
 from tests.simulation.simulated.etcd.contract import (
-    PATIENCE,
+    CALL_TIMEOUT,
     Cluster,
     bootstrap,
-    ends,
     error,
     health,
     leader_of,
     listed,
+    put_until_acknowledged,
     serves,
     settled,
     silent,
     until,
-    written,
+    wait_for_exit,
 )
 
 
@@ -53,7 +53,7 @@ def test_a_killed_leader_is_replaced_and_catches_up_after_a_restart(cluster: Clu
     others = [number for number in range(3) if number != old]
     gone = health(cluster, others[0]).leader
     until(cluster, lambda: health(cluster, others[0]).leader not in ("", gone))
-    revision = written(cluster, others[0], "b")
+    revision = put_until_acknowledged(cluster, others[0], "b")
     assert health(cluster, others[0]).term > term
     assert error(cluster.status(old))[0] is Outcome.UNREACHABLE
     cluster.start(old, range(3))
@@ -86,7 +86,7 @@ def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) 
         assert error(answer)[0] is Outcome.UNKNOWN
     assert health(cluster, 0).term == alone.term
     cluster.snapshot(0)
-    cluster.timeout = PATIENCE
+    cluster.timeout = CALL_TIMEOUT
     cluster.kill(0)
     cluster.start(0, range(3))
     until(cluster, lambda: silent(cluster, 0))
@@ -106,7 +106,7 @@ def test_a_paused_leader_is_replaced_and_follows(cluster: Cluster) -> None:
     cluster.pause(old)
     until(cluster, lambda: health(cluster, other).leader not in ("", old_id))
     assert silent(cluster, old)
-    revision = written(cluster, other, "a")
+    revision = put_until_acknowledged(cluster, other, "a")
     cluster.resume(old)
     until(cluster, lambda: serves(cluster, old) and health(cluster, old).leader != old_id)
     until(cluster, lambda: cluster.get(old, "a", serializable=True) == revision)
@@ -125,7 +125,7 @@ def test_the_leader_transfers_its_leadership_on_request_and_on_sigterm(cluster: 
     assert cluster.move_leader(old, new_id) is None
     until(cluster, lambda: leader_of(cluster, range(3)) == new)
     cluster.terminate(new)
-    assert ends(cluster, new) == -15
+    assert wait_for_exit(cluster, new) == -15
     until(cluster, lambda: health(cluster, old).leader not in ("", new_id))
 
 

@@ -68,7 +68,7 @@ def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
     for other in others:
         world.processes[f"m{other}"].kill()
     answers: list[Any] = []
-    world.asking(0.4).put(url(leader), "late", answers.append)
+    world.client_with_timeout(0.4).put(url(leader), "late", answers.append)
     world.run(0.5)
     assert isinstance(answers[0], GatewayError)
     assert answers[0].outcome is Outcome.UNKNOWN

@@ -3,7 +3,7 @@
 from etcdmesos.errors import StoreError
 
 
-class Immediate:
+class ImmediateStore:
     """Adapts a RecordStore to the callback interface of a Store.  Calls take no virtual time."""
 
     def __init__(self, store):

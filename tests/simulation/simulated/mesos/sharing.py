@@ -19,13 +19,13 @@ from etcdmesos.simulation.simulated.mesos.agent import Container
 from etcdmesos.simulation.simulated.mesos.options import AgentSpec, FrameworkInfo, MesosOptions
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
 from etcdmesos.statemachine.step import TimerFired
-from tests.simulation.simulated.mesos.immediate_store import Immediate
+from tests.simulation.simulated.mesos.immediate_store import ImmediateStore
 
 CONTROLLER = Controller()
-Gang = CoreHost[Model, Record]
+Scheduler = CoreHost[Model, Record]
 
 
-class Idle:
+class IdleExecutor:
     """An executor that never sends a message."""
 
     def __init__(self, container: Container) -> None:
@@ -38,7 +38,7 @@ class Idle:
             self._ended(9)
 
 
-class Sharing:
+class SharedMesos:
     """One master, agents with room for a member of every cluster, and a scheduler for each."""
 
     def __init__(self, seed: int, sizes: Sequence[int], agents: int, apart: float) -> None:
@@ -53,17 +53,17 @@ class Sharing:
         spec = AgentSpec(cpus=slots, memory=slots * 2048, disk=slots * 4096)
         options = MesosOptions(agents=(spec,) * agents)
         self.mesos = SimulatedMesos(
-            self.clock, self.network, hosts.all(), self.random, Idle, options
+            self.clock, self.network, hosts.all(), self.random, IdleExecutor, options
         )
         self.mesos.start()
         self.run(1.0)
         self.held_longest = 0.0
-        self.schedulers: list[Gang] = []
+        self.schedulers: list[Scheduler] = []
         for size in sizes:
             self.clock.call_after(self.random.uniform(0.0, apart), self.start, size)
         self.run(apart)
 
-    def start(self, size: int) -> Gang:
+    def start(self, size: int) -> Scheduler:
         """Start and return the scheduler of another cluster with `size` members."""
         name = f"c{len(self.schedulers)}"
         settings = Settings(
@@ -72,11 +72,11 @@ class Sharing:
             cluster_size=size,
             artifacts=Artifacts(executor_uri="http://s/e", etcd_uri="http://s/b", etcd_sha256="0"),
         )
-        scheduler: Gang = CoreHost(
+        scheduler: Scheduler = CoreHost(
             self.clock,
             CONTROLLER.step,
             CONTROLLER.start(settings),
-            Immediate(MemoryStore(MemoryBackend())),
+            ImmediateStore(MemoryStore(MemoryBackend())),
         )
         self.network.add_endpoint(name)
         scheduler.attach(self.mesos.scheduler_port(name, scheduler.post, FrameworkInfo(name=name)))
@@ -87,7 +87,9 @@ class Sharing:
     def run(self, seconds: float) -> None:
         self.clock.run_until(self.clock.now + seconds)
 
-    def run_until_placed(self, within: float, schedulers: Sequence[Gang] | None = None) -> bool:
+    def run_until_placed(
+        self, within: float, schedulers: Sequence[Scheduler] | None = None
+    ) -> bool:
         """Run until `schedulers` (by default all) have launched their members.
 
         Return whether they did so in `within` seconds.
@@ -95,7 +97,7 @@ class Sharing:
         waiting = self.schedulers if schedulers is None else schedulers
         return self.clock.run_while(lambda: not self._placed(waiting), self.clock.now + within)
 
-    def _placed(self, schedulers: Sequence[Gang]) -> bool:
+    def _placed(self, schedulers: Sequence[Scheduler]) -> bool:
         """Return whether all `schedulers` have launched, and track how long offers are held."""
         for scheduler in self.schedulers:
             for offer in scheduler.model.offers.values():

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from etcdmesos.simulation.invariants import ImpossibleWorld
-from tests.simulation.simulated.mesos.together import Together
+from tests.simulation.simulated.mesos.minimal_world import MinimalWorld
 
 STEPS = 25
 PAUSES = (0.05, 1.0, 5.0, 20.0)
@@ -17,7 +17,7 @@ PAUSES = (0.05, 1.0, 5.0, 20.0)
 class Trouble:
     """Injects random faults into a simulated Mesos."""
 
-    def __init__(self, world: Together, seed: int) -> None:
+    def __init__(self, world: MinimalWorld, seed: int) -> None:
         self.world = world
         self.random = Random(seed)
         mesos, network, agent = world.mesos, world.network, self._agent
@@ -94,7 +94,7 @@ class Trouble:
 
 @pytest.mark.parametrize("seed", [*range(12), 148, 249])
 def test_any_sequence_of_faults_leaves_a_mesos_that_could_exist(seed: int) -> None:
-    world = Together(seed)
+    world = MinimalWorld(seed)
     world.until("healthy", within=60.0)
     trouble = Trouble(world, seed)
     for _ in range(STEPS):
@@ -105,7 +105,7 @@ def test_any_sequence_of_faults_leaves_a_mesos_that_could_exist(seed: int) -> No
     assert world.clock.run_while(lambda: not whole(world), world.clock.now + 200.0)
 
 
-def whole(world: Together) -> bool:
+def whole(world: MinimalWorld) -> bool:
     """Return whether all agents are registered and the scheduler is subscribed."""
     mesos = world.mesos
     registered = [agent for agent in mesos.master.records.agents.values() if agent.connected]
@@ -113,7 +113,7 @@ def whole(world: Together) -> bool:
 
 
 def test_an_agent_that_has_power_cannot_be_marked_gone() -> None:
-    world = Together(1)
+    world = MinimalWorld(1)
     world.run(5.0)
     with pytest.raises(ImpossibleWorld, match="has power"):
         world.mesos.mark_agent_gone("10.0.0.1")

@@ -19,9 +19,9 @@ from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status.why import why
 from tests.cluster import backed_up, make
-from tests.cluster.restore.backed_world import Scene
+from tests.cluster.crash_world import Crash
+from tests.cluster.restore.restore_world import Scene
 from tests.cluster.stage_backups import backup_settings
-from tests.cluster.taken_over import Crash
 
 AUTO = RestoreSettings(automatic=True)
 

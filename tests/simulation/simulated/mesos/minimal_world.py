@@ -23,7 +23,7 @@ from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOpt
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandFailed, Event, TimerFired
-from tests.simulation.simulated.mesos.immediate_store import Immediate
+from tests.simulation.simulated.mesos.immediate_store import ImmediateStore
 
 SCHEDULER = "scheduler"
 CONTROLLER = Controller()
@@ -64,7 +64,7 @@ class EtcdPort:
         """Nothing is held open."""
 
 
-class Together:
+class MinimalWorld:
     """One cluster with its scheduler, Mesos, hosts and network."""
 
     def __init__(self, seed: int, size: int = 3, agents: int = 5) -> None:
@@ -101,7 +101,7 @@ class Together:
             self.clock,
             CONTROLLER.step,
             CONTROLLER.start(self.settings),
-            Immediate(MemoryStore(self.place)),
+            ImmediateStore(MemoryStore(self.place)),
         )
         info = FrameworkInfo(name=self.settings.framework_name)
         port = self.mesos.scheduler_port(SCHEDULER, self.scheduler.post, info)

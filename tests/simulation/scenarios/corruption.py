@@ -12,23 +12,28 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.log_moments import followed
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
+from tests.simulation.scenarios.change_log_cases import cluster_with_change_log
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    run_until,
+    saved_record,
+)
 
 DAMAGED = "etcd-1"
 """The member to damage.  It is asked for its hash first when all have the same revision."""
 
 
-def compared(cores: Cores | None, **options: Any) -> World:
+def cluster_with_comparisons(cores: Cores | None, **options: Any) -> World:
     """Return a healthy cluster with some keys, whose members' data is compared regularly."""
     options = {"cluster_size": 3, "agents": 4, "compare_interval": 20.0, **options}
-    world = healthy(cores, probe_interval=5.0, write_pause=5.0, **options)
-    reach(world, lambda: world.workload.acknowledged >= 3)
+    world = healthy_cluster(cores, probe_interval=5.0, write_pause=5.0, **options)
+    run_until(world, lambda: world.workload.acknowledged >= 3)
     return world
 
 
 def etcd_of(world: World, name: str) -> EtcdProcess:
-    process = by_name(world)[name].etcd
+    process = executors_by_member(world)[name].etcd
     assert process is not None
     return process
 
@@ -38,19 +43,19 @@ def damage(process: EtcdProcess) -> None:
     process.flip(next(iter(process.raft.state.keys)))
 
 
-def until_marked(world: World) -> None:
-    reach(world, lambda: any(member.corrupt for member in durable(world).members))
+def run_until_marked_corrupt(world: World) -> None:
+    run_until(world, lambda: any(member.corrupt for member in saved_record(world).members))
 
 
 def a_value_changes(cores: Cores | None = None, **options: Any) -> World:
-    world = compared(cores, **options)
+    world = cluster_with_comparisons(cores, **options)
     damage(etcd_of(world, DAMAGED))
     world.run(60.0)
     return world
 
 
 def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
-    world = compared(cores)
+    world = cluster_with_comparisons(cores)
     world.workload.avoided = {process.options.client_url for process in world.etcd.processes}
     world.run(10.0)
     etcd_of(world, DAMAGED).lose_last_write()
@@ -60,12 +65,12 @@ def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
 
 def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float = 0.0) -> World:
     """Raise CORRUPT for an intact member, and freeze the damaged one for `frozen_for` seconds."""
-    world = compared(cores)
+    world = cluster_with_comparisons(cores)
     damaged = etcd_of(world, DAMAGED)
     intact = etcd_of(world, "etcd-2")
     damage(damaged)
     intact.server.raise_alarm(CORRUPT)
-    reach(world, lambda: intact.raft.state.has_alarm(CORRUPT))
+    run_until(world, lambda: intact.raft.state.has_alarm(CORRUPT))
     damaged.pause()
     world.undo_after(frozen_for, damaged.resume)
     world.run(frozen_for + 60.0)
@@ -74,7 +79,7 @@ def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float
 
 def a_value_changes_before_a_backup(cores: Cores | None = None) -> World:
     """Damage the member that provides the backups, long before the next regular comparison."""
-    world = compared(cores, compare_interval=300.0, backup_interval=1800.0)
+    world = cluster_with_comparisons(cores, compare_interval=300.0, backup_interval=1800.0)
     world.run(60.0)
     assert world.storage is not None
     damage(etcd_of(world, world.storage.intact_backups()[-1].member))
@@ -85,10 +90,10 @@ def a_value_changes_before_a_backup(cores: Cores | None = None) -> World:
 
 def only_the_corrupt_member_survives(cores: Cores | None = None, **options: Any) -> World:
     """The other members lose their data before the corrupt member is removed."""
-    world = compared(cores, reseed_timeout=10.0, **options)
+    world = cluster_with_comparisons(cores, reseed_timeout=10.0, **options)
     damage(etcd_of(world, DAMAGED))
-    until_marked(world)
-    for name, executor in by_name(world).items():
+    run_until_marked_corrupt(world)
+    for name, executor in executors_by_member(world).items():
         if name != DAMAGED:
             executor.kill()
     world.run(60.0)
@@ -97,12 +102,14 @@ def only_the_corrupt_member_survives(cores: Cores | None = None, **options: Any)
 
 def a_follower_dies_beside_a_damaged_leader(cores: Cores | None = None, **options: Any) -> World:
     """No majority can agree, and a new member would get the leader's snapshot."""
-    world = compared(cores, snapshot_count=3, **options)
+    world = cluster_with_comparisons(cores, snapshot_count=3, **options)
     leader = next(
         process for process in world.etcd.processes if process.raft.leadership is not None
     )
     damage(leader)
-    next(executor for executor in by_name(world).values() if executor.etcd is not leader).kill()
+    next(
+        executor for executor in executors_by_member(world).values() if executor.etcd is not leader
+    ).kill()
     world.run(100.0)
     return world
 
@@ -122,7 +129,7 @@ def a_wrong_history_is_stored(cores: Cores | None = None) -> World:
 
     No comparison has detected that yet.
     """
-    world = followed(cores, compare_interval=60.0)
+    world = cluster_with_change_log(cores, compare_interval=60.0)
     world.run(40.0)
     the_leader_loses_a_write(world)
     world.run(20.0)

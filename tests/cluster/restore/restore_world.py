@@ -20,7 +20,7 @@ from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up, make
-from tests.cluster.taken_over import World, alone, identity
+from tests.cluster.crash_world import World, seed_member_id, single_member_list
 
 AGENTS = "pqrst"
 
@@ -220,12 +220,12 @@ class Scene(World):
         )
         if node is None or node.standing is not ExecutorState.SEEDED or self.fails():
             return e.CommandFailed(command=command, reason="connection refused")
-        name, seed_id = node.spec.name, identity(node.spec.name)
+        name, seed_id = node.spec.name, seed_member_id(node.spec.name)
         if isinstance(command, c.ProbeMember):
             health = make.health(name, leader="", revision=1_000_000_060)
             health = evolve(health, cluster_id=node.cluster, member_id=seed_id, leader=seed_id)
             return e.MemberProbed(member=name, health=health)
         if isinstance(command, c.ProbeProgress):
             return e.ProgressMade(member=name)
-        listed = alone(name, node.cluster, node.spec.peer_url, node.spec.client_url)
+        listed = single_member_list(name, node.cluster, node.spec.peer_url, node.spec.client_url)
         return e.MembersListed(members=listed)

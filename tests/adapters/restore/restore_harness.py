@@ -30,7 +30,7 @@ from etcdmesos.statemachine.step import Command, Event
 from tests.adapters.backups.places import CLUSTER, send
 
 ORIGIN = origin_of("framework")
-SECONDS = 60.0
+TIMEOUT_SECONDS = 60.0
 
 
 @contextmanager
@@ -60,7 +60,7 @@ class Scheduler:
         """Check `source` (by default the latest backup), skipping `refused`.  Return the event."""
         wanted = source or Source()
         return self.asks(
-            CheckBackup(source=wanted, origin=origin, refused=refused, seconds=SECONDS)
+            CheckBackup(source=wanted, origin=origin, refused=refused, seconds=TIMEOUT_SECONDS)
         )
 
     def sound(self, source: Source | None = None, *refused: str) -> RestorePoint:
@@ -69,7 +69,7 @@ class Scheduler:
         assert isinstance(event, BackupChecked), event
         return event.point
 
-    def lends(self, point: RestorePoint, seconds: float = SECONDS) -> SnapshotPublished:
+    def publish(self, point: RestorePoint, seconds: float = TIMEOUT_SECONDS) -> SnapshotPublished:
         """Publish the snapshot of `point` at a temporary URL."""
         event = self.asks(PublishSnapshot(point=point, seconds=seconds))
         assert isinstance(event, SnapshotPublished), event
@@ -100,7 +100,7 @@ def scheduler(
             port.close()
 
 
-def fetch_of(published: SnapshotPublished, **changes: Any) -> FetchSnapshot:
+def fetch_command(published: SnapshotPublished, **changes: Any) -> FetchSnapshot:
     """Return the executor's command to fetch a published snapshot, with `changes` applied."""
     fetch = FetchSnapshot(
         generation=2,
@@ -109,7 +109,7 @@ def fetch_of(published: SnapshotPublished, **changes: Any) -> FetchSnapshot:
         sha256=published.point.sha256,
         revision=published.point.revision,
         path="reseed/2/backup.db",
-        seconds=SECONDS,
+        seconds=TIMEOUT_SECONDS,
         idle_seconds=2.0,
     )
     return evolve(fetch, **changes)

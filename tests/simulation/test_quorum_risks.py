@@ -5,76 +5,76 @@ from __future__ import annotations
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.simulation.schedule import settle
-from tests.simulation.scenarios.worst_moments import (
+from tests.simulation.scenarios.quorum_risks import (
     AHEAD,
-    a_removal_is_in_flight,
+    a_removal_is_in_progress,
     a_restart_would_cost_the_quorum,
     a_rollout_is_undone,
     a_rollout_was_undone,
-    a_stranger_votes,
-    by_name,
+    a_voter_is_added_by_hand,
     cpus,
-    durable,
-    etcd_refuses_to_say_anything,
-    one_is_behind,
+    etcd_denies_all_probes,
+    executors_by_member,
+    one_survivor_lags,
     phase,
-    reach,
+    run_until,
+    saved_record,
 )
 
 
 def test_the_survivor_with_the_most_writes_becomes_the_seed() -> None:
-    world = one_is_behind()
+    world = one_survivor_lags()
     settle(world)
-    assert [one.member for one in durable(world).reseeds] == [AHEAD]
+    assert [one.member for one in saved_record(world).reseeds] == [AHEAD]
     assert phase(world) == "healthy"
 
 
 def test_a_reseed_is_unproven_if_a_pending_removal_may_leave_others_a_quorum() -> None:
     """The scheduler waits until Mesos marks the others unreachable, and reports that they may
     serve."""
-    world = a_removal_is_in_flight()
-    assert [(one.member, one.proven) for one in durable(world).reseeds] == [("etcd-5", False)]
+    world = a_removal_is_in_progress()
+    assert [(one.member, one.proven) for one in saved_record(world).reseeds] == [("etcd-5", False)]
     settle(world)
     assert phase(world) == "healthy"
 
 
 def test_a_voter_that_was_added_by_hand_blocks_an_automatic_reseed() -> None:
     """Mesos knows nothing about that voter, so the scheduler waits for the operator."""
-    world = a_stranger_votes()
-    assert durable(world).reseeds == ()
+    world = a_voter_is_added_by_hand()
+    assert saved_record(world).reseeds == ()
     model = world.scheduler.model
     assert model is not None
     assert Code.MESOS_STILL_VOUCHES in [one.code for one in reasons(model, world.scheduler.now)]
     settle(world)
     assert phase(world) == "healthy"
-    assert durable(world).reseeds == ()
+    assert saved_record(world).reseeds == ()
 
 
 def test_members_that_deny_all_probes_are_not_reseeded_or_replaced() -> None:
     """A denial shows that the member is running."""
-    world = etcd_refuses_to_say_anything()
+    world = etcd_denies_all_probes()
     settle(world)
     assert phase(world) == "healthy"
-    assert durable(world).generation == 1
-    assert durable(world).next_member == 6
+    assert saved_record(world).generation == 1
+    assert saved_record(world).next_member == 6
 
 
 def test_a_restart_waits_until_the_other_members_form_a_quorum() -> None:
     """The member then restarts with its data."""
     world = a_restart_would_cost_the_quorum()
-    assert len(by_name(world)) == 3
+    assert len(executors_by_member(world)) == 3
     settle(world)
     world.run(10.0)  # its clients are drained first
     settle(world)
     assert phase(world) == "healthy"
-    last = durable(world).members[-1]
+    last = saved_record(world).members[-1]
     assert [one.id for one in last.tasks] == [f"{AHEAD}-2"]
 
 
 def test_a_member_that_dies_during_a_rollouts_undo_gets_the_old_resources() -> None:
     """Otherwise the undo might never finish."""
     world = a_rollout_is_undone()
-    reach(world, lambda: cpus(world) == [1.0] * 5)
+    run_until(world, lambda: cpus(world) == [1.0] * 5)
     settle(world)
     assert phase(world) == "healthy"
 

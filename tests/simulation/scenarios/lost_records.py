@@ -8,15 +8,20 @@ from typing import Any
 from etcdmesos.simulation.faults.records import RecordLost, RecordLostInPowerCut
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    run_until,
+    saved_record,
+)
 
 RESEED_TIMEOUT = 40.0
 
 
-def on_volumes(cores: Cores | None = None, agents: int = 3, **options: Any) -> World:
+def cluster_on_volumes(cores: Cores | None = None, agents: int = 3, **options: Any) -> World:
     """Return a healthy cluster that has acknowledged writes."""
     defaults = {"cluster_size": 3, "volume_size": 512.0, "keeps_sandboxes": True}
-    world = healthy(
+    world = healthy_cluster(
         cores, agents, reseed_timeout=RESEED_TIMEOUT, ping_timeout=5.0, **defaults | options
     )
     world.run(20.0)
@@ -24,7 +29,9 @@ def on_volumes(cores: Cores | None = None, agents: int = 3, **options: Any) -> W
 
 
 def member_hosts(world: World) -> list[str]:
-    return [executor.container.host.name for _, executor in sorted(by_name(world).items())]
+    return [
+        executor.container.host.name for _, executor in sorted(executors_by_member(world).items())
+    ]
 
 
 def lose_power_and_record(world: World, off: Iterable[str], back: Iterable[str]) -> None:
@@ -45,14 +52,14 @@ def reseed_without_two(world: World) -> list[str]:
     former = member_hosts(world)[1:]
     for host in former:
         world.mesos.power_off(host)
-    reach(world, lambda: bool(durable(world).reseeds))
+    run_until(world, lambda: bool(saved_record(world).reseeds))
     world.run(40.0)
     return former
 
 
 def only_the_volumes_are_left(cores: Cores | None = None, **options: Any) -> World:
     """The master forgets all tasks too, and there is room for a second, empty cluster."""
-    world = on_volumes(cores, agents=6, **options)
+    world = cluster_on_volumes(cores, agents=6, **options)
     world.inject(RecordLostInPowerCut(pick=15, seconds=10.0))  # the agents get new IDs
     world.run(20.0)
     world.heal()
@@ -68,7 +75,7 @@ def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
 
 def an_old_majority_returns_first(cores: Cores | None = None, agents: int = 3) -> World:
     """The volumes that return first belong to a cluster that a reseed has replaced."""
-    world = on_volumes(cores, agents)
+    world = cluster_on_volumes(cores, agents)
     former = reseed_without_two(world)
     current = member_hosts(world)
     lose_power_and_record(world, current, former)
@@ -81,7 +88,7 @@ def an_old_majority_returns_first(cores: Cores | None = None, agents: int = 3) -
 
 def a_minority_returns_beside_a_newer_backup(cores: Cores | None = None) -> World:
     """The other two machines stay off until a reseed has replaced them."""
-    world = on_volumes(cores, backup_interval=1800.0)
+    world = cluster_on_volumes(cores, backup_interval=1800.0)
     behind, *ahead = member_hosts(world)
     world.operator.pause(60)  # or the member that is behind would be replaced
     world.run(2.0)
@@ -91,5 +98,5 @@ def a_minority_returns_beside_a_newer_backup(cores: Cores | None = None) -> Worl
     world.run(15.0)
     lose_power_and_record(world, ahead, [behind])
     world.run(30.0)
-    reach(world, lambda: bool(durable(world).reseeds))
+    run_until(world, lambda: bool(saved_record(world).reseeds))
     return world

@@ -6,7 +6,12 @@ from typing import Any
 
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    run_until,
+    saved_record,
+)
 
 AHEAD = ("etcd-1", "etcd-2")
 
@@ -17,8 +22,10 @@ def _reseed_without_newer_members(cores: Cores | None, *, partition: bool, **opt
     They are cut off if `partition` is true, and powered off otherwise.
     """
     timeouts = {"reseed_timeout": 40.0, "ping_timeout": 5.0}
-    world = healthy(cores, 3, cluster_size=3, keeps_sandboxes=True, **timeouts, **options)
-    hosts = {name: executor.container.host.name for name, executor in by_name(world).items()}
+    world = healthy_cluster(cores, 3, cluster_size=3, keeps_sandboxes=True, **timeouts, **options)
+    hosts = {
+        name: executor.container.host.name for name, executor in executors_by_member(world).items()
+    }
     ahead = [hosts.pop(name) for name in AHEAD]
     (behind,) = hosts.values()
     world.run(20.0)
@@ -33,7 +40,7 @@ def _reseed_without_newer_members(cores: Cores | None, *, partition: bool, **opt
     for host in () if partition else ahead:
         world.mesos.power_off(host)
     world.mesos.power_on(behind)
-    reach(world, lambda: bool(durable(world).reseeds))
+    run_until(world, lambda: bool(saved_record(world).reseeds))
     for pair in cuts:
         world.network.heal(*pair)
     for host in () if partition else ahead:

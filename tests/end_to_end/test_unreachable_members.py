@@ -11,7 +11,7 @@ import pytest
 from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.schedulers import Scheduler, Stand, healthy, on
+from tests.end_to_end.schedulers import Scheduler, Stand, healthy, stand_on_master
 from tests.end_to_end.stand import until
 from tests.support.real_mesos import mesos, needed
 
@@ -36,7 +36,7 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheMesos]:
 @pytest.fixture(scope="module")
 def here(real: ApacheMesos) -> Iterator[Stand]:
     """Yield a stand with one scheduler, a healthy cluster, and no agent for a fourth member."""
-    with on(real.master.folder.parent, real.master.address) as made:
+    with stand_on_master(real.master.folder.parent, real.master.address) as made:
         healthy(made.scheduler(f"-member-timeout={TIMEOUT}", token_flag(made.folder)))
         yield made
 

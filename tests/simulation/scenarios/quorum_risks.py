@@ -23,37 +23,39 @@ from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.simulation.world import World
 from etcdmesos.statemachine.step import Command
 
-WITHIN = 400.0
+WAIT_DEADLINE = 400.0
 RESEEDS_WITHIN = 400.0
 """Seconds that cover Mesos's agent timeout plus the reseed timeout."""
 BEHIND, AHEAD = "etcd-1", "etcd-5"
 
 
-def healthy(cores: Cores | None, agents: int, cluster_size: int = 5, **overrides: Any) -> World:
+def healthy_cluster(
+    cores: Cores | None, agents: int, cluster_size: int = 5, **overrides: Any
+) -> World:
     """Start a world and run it until its cluster is healthy.  `overrides` are fields of Options."""
     options = Options(seed=1, elected=False, agents=agents, cluster_size=cluster_size, **overrides)
     world = World(options, cores)
     world.start()
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     return world
 
 
-def reach(world: World, end: Callable[[], bool]) -> None:
+def run_until(world: World, condition: Callable[[], bool]) -> None:
     """Run the world until `condition()` holds.  Fail if the clock passes WAIT_DEADLINE first."""
-    world.clock.run_while(lambda: not end(), WITHIN)
-    assert end()
+    world.clock.run_while(lambda: not condition(), WAIT_DEADLINE)
+    assert condition()
 
 
 def phase(world: World) -> str:
     return world.scheduler.model.phase if world.scheduler.model is not None else ""
 
 
-def durable(world: World) -> Record:
+def saved_record(world: World) -> Record:
     assert world.ledger.saved_record is not None
     return world.ledger.saved_record
 
 
-def by_name(world: World) -> dict[str, ExecutorHost]:
+def executors_by_member(world: World) -> dict[str, ExecutorHost]:
     """Return the executors that run an etcd, by member name."""
     return {
         executor.etcd.options.name: executor
@@ -62,16 +64,16 @@ def by_name(world: World) -> dict[str, ExecutorHost]:
     }
 
 
-def one_is_behind(cores: Cores | None = None) -> World:
+def one_survivor_lags(cores: Cores | None = None) -> World:
     """Only two members survive: BEHIND, which has missed a few writes, and AHEAD."""
-    world = healthy(cores, agents=6)
-    members = by_name(world)
+    world = healthy_cluster(cores, agents=6)
+    members = executors_by_member(world)
     behind = members[BEHIND].container.host.name
     cuts = [(behind, other) for other in world.mesos.agents if other != behind]
     for pair in cuts:
         world.network.cut(*pair)
     written = world.workload.acknowledged
-    reach(world, lambda: world.workload.acknowledged >= written + 3)
+    run_until(world, lambda: world.workload.acknowledged >= written + 3)
     for name, executor in members.items():
         if name not in (BEHIND, AHEAD):
             executor.kill()
@@ -80,70 +82,72 @@ def one_is_behind(cores: Cores | None = None) -> World:
     return world
 
 
-def a_removal_is_in_flight(cores: Cores | None = None) -> World:
+def a_removal_is_in_progress(cores: Cores | None = None) -> World:
     """One of four voters dies, and no scheduler learns the result of its removal.
 
     The removal shrinks the quorum to two, so two unreachable members keep serving.
     """
     world, hosts = _four_of_five_members(cores)
-    by_name(world)["etcd-2"].kill()
+    executors_by_member(world)["etcd-2"].kill()
     return _partition_during_removal(world, hosts)
 
 
-def a_stranger_votes(cores: Cores | None = None) -> World:
+def a_voter_is_added_by_hand(cores: Cores | None = None) -> World:
     """The operator adds a fifth voter by hand, which may serve with two unreachable members.
 
     Its removal has been requested, but no scheduler knows the result.
     """
     world, hosts = _four_of_five_members(cores)
-    etcd = by_name(world)["etcd-5"].etcd
+    etcd = executors_by_member(world)["etcd-5"].etcd
     assert etcd is not None
     world.operator.add(etcd, "http://10.9.9.9:2380", learner=False)
     return _partition_during_removal(world, hosts)
 
 
-def etcd_refuses_to_say_anything(cores: Cores | None = None) -> World:
+def etcd_denies_all_probes(cores: Cores | None = None) -> World:
     """Authentication is enabled, and etcd denies even status requests without credentials.
 
     The scheduler has no credentials.  The members keep serving for longer than a reseed would wait.
     """
-    world = healthy(cores, agents=6)
+    world = healthy_cluster(cores, agents=6)
     world.inject(UsersSwitched(seconds=RESEEDS_WITHIN))
-    reach(world, lambda: all(p.raft.state.users for p in world.etcd.processes))
+    run_until(world, lambda: all(p.raft.state.users for p in world.etcd.processes))
     world.inject(NothingTold(seconds=RESEEDS_WITHIN))
     world.run(RESEEDS_WITHIN)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1
     return world
 
 
 def a_restart_would_cost_the_quorum(cores: Cores | None = None) -> World:
     """Two of five members have no power when the operator requests a restart of another."""
-    world = healthy(cores, agents=5, keeps_sandboxes=True)
-    members = by_name(world)
+    world = healthy_cluster(cores, agents=5, keeps_sandboxes=True)
+    members = executors_by_member(world)
     for name in ("etcd-1", "etcd-2"):
         world.mesos.power_off(members[name].container.host.name)
-    reach(world, lambda: phase(world) == "degraded")
-    world.operator.restart([member.name for member in durable(world).members].index(AHEAD))
-    reach(world, lambda: any(member.renewal for member in durable(world).members))
+    run_until(world, lambda: phase(world) == "degraded")
+    world.operator.restart([member.name for member in saved_record(world).members].index(AHEAD))
+    run_until(world, lambda: any(member.renewal for member in saved_record(world).members))
     world.run(10.0)
     return world
 
 
 def a_rollout_is_undone(cores: Cores | None = None) -> World:
     """The operator undoes a rollout that has changed one member, and then another member dies."""
-    world = healthy(cores, agents=6, keeps_sandboxes=True)
+    world = healthy_cluster(cores, agents=6, keeps_sandboxes=True)
     undo_a_rollout(world)
-    reach(world, lambda: bool(rollout := durable(world).rollout) and rollout.undone)
-    by_name(world)[AHEAD].kill()
+    run_until(world, lambda: bool(rollout := saved_record(world).rollout) and rollout.undone)
+    executors_by_member(world)[AHEAD].kill()
     return world
 
 
 def a_rollout_was_undone(cores: Cores | None = None) -> World:
     """A member dies after an undone rollout has restored all members' resources."""
-    world = healthy(cores, agents=6, keeps_sandboxes=True)
+    world = healthy_cluster(cores, agents=6, keeps_sandboxes=True)
     undo_a_rollout(world)
-    reach(world, lambda: bool(rollout := durable(world).rollout) and rollout.stopped == UNDONE)
-    by_name(world)[AHEAD].kill()
+    run_until(
+        world, lambda: bool(rollout := saved_record(world).rollout) and rollout.stopped == UNDONE
+    )
+    executors_by_member(world)[AHEAD].kill()
     return world
 
 
@@ -157,13 +161,13 @@ def begin_a_rollout(world: World) -> None:
 def undo_a_rollout(world: World) -> None:
     """Start a rollout, and undo it once it has changed a member."""
     begin_a_rollout(world)
-    reach(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
+    run_until(world, lambda: REDUCED_CPUS in cpus(world) and phase(world) == "healthy")
     world.operator.undo_rollout()
 
 
 def cpus(world: World) -> list[float]:
     """Return the CPUs that each member's latest task was launched with."""
-    members = durable(world).members
+    members = saved_record(world).members
     return [float(member.tasks[-1].given["cpus"]) for member in members if member.tasks]
 
 
@@ -172,10 +176,14 @@ def _four_of_five_members(cores: Cores | None) -> tuple[World, dict[str, str]]:
 
     No agent is free for a replacement.
     """
-    world = healthy(cores, agents=5)
-    hosts = {name: executor.container.host.name for name, executor in by_name(world).items()}
+    world = healthy_cluster(cores, agents=5)
+    hosts = {
+        name: executor.container.host.name for name, executor in executors_by_member(world).items()
+    }
     world.mesos.power_off(hosts["etcd-1"])
-    reach(world, lambda: len(durable(world).members) == 4 and durable(world).change is None)
+    run_until(
+        world, lambda: len(saved_record(world).members) == 4 and saved_record(world).change is None
+    )
     return world, hosts
 
 
@@ -193,13 +201,13 @@ def _partition_during_removal(world: World, hosts: dict[str, str]) -> World:
         return bool(removals)
 
     world.scheduler.watch(kill_after_removal)
-    reach(world, lambda: bool(removals))
+    run_until(world, lambda: bool(removals))
     world.run(1.0)
     isolated = (hosts["etcd-3"], hosts["etcd-4"])
     for host in isolated:
         for other in world.network.endpoints:
             if other not in isolated:
                 world.network.cut(host, other)
-    assert durable(world).change is not None
+    assert saved_record(world).change is not None
     world.run(RESEEDS_WITHIN)
     return world

@@ -10,16 +10,16 @@ import pytest
 
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.commands import execute
-from tests.end_to_end.networks import Doors, move, other_network
+from tests.end_to_end.networks import PortForwarder, move_to_network, other_network
 from tests.end_to_end.reseeds import (
     QUICK_RESEED,
-    QUICK_TO_LOSE,
+    SHORT_AGENT_TIMEOUT,
     TIMEOUT,
+    check_reseed_guarantees,
     highest_acknowledged,
-    kept_what_it_promised,
     reseed_stage,
-    reseeded,
     stopped,
+    wait_for_reseed,
 )
 from tests.end_to_end.stand import running, until
 from tests.end_to_end.writer import Write, Writer, lost_revisions
@@ -38,14 +38,14 @@ def test_a_partitioned_majority_is_reseeded_only_with_policy_timeout(tmp_path: P
     """
     with (
         other_network() as elsewhere,
-        cluster(tmp_path, QUICK_RESEED, *PROVEN, mesos=QUICK_TO_LOSE) as here,
+        cluster(tmp_path, QUICK_RESEED, *PROVEN, mesos=SHORT_AGENT_TIMEOUT) as here,
     ):
         hosts = {name: here.members()[name]["hostname"] for name in PARTED}
         survivor = here.etcd("etcd-3")
         with here.writing():
             for name, agent in hosts.items():
                 here.stand.inject("agent/lose", agent=agent)
-                move(here.sandbox(name), elsewhere)
+                move_to_network(here.sandbox(name), elsewhere)
             here.kill_etcds(*PARTED)
             until(
                 lambda: "second_cluster_possible" in here.scheduler.reasons(),
@@ -64,7 +64,7 @@ def test_a_partitioned_majority_is_reseeded_only_with_policy_timeout(tmp_path: P
         began = time.monotonic()
         until(lambda: "second_cluster_possible" in here.scheduler.reasons(), "the policy stays")
         here.ctl("acknowledge", "protection")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert time.monotonic() - began >= TIMEOUT
         assert not told["proven"]
         assert "A second cluster may have served" in told["text"]
@@ -74,7 +74,7 @@ def test_a_partitioned_majority_is_reseeded_only_with_policy_timeout(tmp_path: P
             here.stand.inject("agent/return", agent=agent)
         until(lambda: not any(map(running, processes)), "the old members are stopped")
         assert not put_elsewhere(here, elsewhere, old, seconds=2)
-        missing = kept_what_it_promised(here, told)
+        missing = check_reseed_guarantees(here, told)
         assert {write.revision for write in old.acknowledged} <= set(missing)
 
 
@@ -112,9 +112,9 @@ def test_an_executor_that_does_not_confirm_the_hold_is_shut_down(tmp_path: Path)
         # The first attempt is abandoned, because etcd-4 is older.
         until(lambda: "reseed_backoff" in here.scheduler.reasons(), "etcd-5 is restarted")
         until(lambda: reseed_stage(here) or here.stats()["cluster_reseeds"], "the next attempt")
-        told = reseeded(here)
+        told = wait_for_reseed(here)
         assert told["member"] == "etcd-5"
-        assert kept_what_it_promised(here, told) == []
+        assert check_reseed_guarantees(here, told) == []
         assert "etcd-4" not in here.members()
 
 
@@ -125,9 +125,9 @@ def test_a_scheduler_cut_off_from_four_of_five_members_does_not_reseed(tmp_path:
     """
     with (
         other_network() as elsewhere,
-        cluster(tmp_path, QUICK_RESEED, size=5, mesos=QUICK_TO_LOSE) as here,
+        cluster(tmp_path, QUICK_RESEED, size=5, mesos=SHORT_AGENT_TIMEOUT) as here,
     ):
-        doors = Doors(elsewhere)
+        doors = PortForwarder(elsewhere)
         before = here.members()
         addresses = {name: url.removeprefix("http://") for name, url in here.urls.items()}
         pids = here.stand.etcds(*before)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
-from tests.simulation.simulated.mesos.together import Together
+from tests.simulation.simulated.mesos.minimal_world import MinimalWorld
 
 
-def healthy(seed: int) -> Together:
+def healthy(seed: int) -> MinimalWorld:
     """Return a world whose cluster has become healthy."""
-    world = Together(seed)
+    world = MinimalWorld(seed)
     assert world.until("healthy", within=60.0), world.phase
     return world
 

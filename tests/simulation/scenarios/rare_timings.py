@@ -21,10 +21,15 @@ from etcdmesos.simulation.faults.schedulers import TakeoverContested
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.world import World
 from etcdmesos.statemachine.step import Command
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    run_until,
+    saved_record,
+)
 
 BOOTSTRAP_LIMIT = Options().bootstrap_limit
-A_MOMENT = 10.0
+SHORT_WAIT_SECONDS = 10.0
 """A short time whose exact length does not matter."""
 
 
@@ -32,15 +37,15 @@ A_MOMENT = 10.0
 
 
 def two_are_dead(cores: Cores | None = None) -> World:
-    world = healthy(cores, agents=8)
+    world = healthy_cluster(cores, agents=8)
     _kill(world, "etcd-1", "etcd-2")
     world.run(100.0)
     return world
 
 
 def another_dies_when_one_is_added(cores: Cores | None = None) -> World:
-    world = healthy(cores, agents=8)
-    world.inject(VoterDiesAtChange(pick=1, seconds=A_MOMENT))
+    world = healthy_cluster(cores, agents=8)
+    world.inject(VoterDiesAtChange(pick=1, seconds=SHORT_WAIT_SECONDS))
     _kill(world, "etcd-1")
     world.run(100.0)
     return world
@@ -48,7 +53,7 @@ def another_dies_when_one_is_added(cores: Cores | None = None) -> World:
 
 def a_joiner_loses_its_agent(cores: Cores | None = None) -> World:
     """The agent of a joining member is down, so it misses the update that the task is running."""
-    world = healthy(cores, agents=6)
+    world = healthy_cluster(cores, agents=6)
     world.inject(JoinerLosesItsAgent(pick=0, seconds=30.0))
     _kill(world, "etcd-5")
     world.run(120.0)
@@ -58,7 +63,7 @@ def a_joiner_loses_its_agent(cores: Cores | None = None) -> World:
 def mesos_fails_over_while_one_is_added(cores: Cores | None = None) -> World:
     """etcd responds slowly, so the offer for the new member is invalid when the response
     arrives."""
-    world = healthy(cores, agents=6)
+    world = healthy_cluster(cores, agents=6)
     _slow_down(world, 1.0)
     _after_command(world, AddLearner, lambda: world.mesos.fail_over(down=0.1))
     _kill(world, "etcd-5")
@@ -82,7 +87,7 @@ def members_find_each_other_late(cores: Cores | None = None) -> World:
     agents = world.mesos.agents
     pairs = [(agent, other) for agent in agents for other in agents if agent < other]
     _cut(world, pairs)
-    reach(world, lambda: len(by_name(world)) == 3)
+    run_until(world, lambda: len(executors_by_member(world)) == 3)
     world.run(40.0)
     _heal(world, pairs)
     return world
@@ -101,7 +106,7 @@ def machines_are_lost_with_what_was_launched(cores: Cores | None = None) -> Worl
             world.clock.call_after(100.0, partial(world.mesos.power_on, agent, new_id=True))
 
     _after_command(world, Launch, power_off_two)
-    world.run(BOOTSTRAP_LIMIT + A_MOMENT)
+    world.run(BOOTSTRAP_LIMIT + SHORT_WAIT_SECONDS)
     return world
 
 
@@ -120,8 +125,8 @@ def what_was_given_up_comes_back(cores: Cores | None = None) -> World:
         _cut(world, pairs)
 
     def hang() -> None:
-        for name, executor in by_name(world).items():
-            if name not in [member.name for member in durable(world).members]:
+        for name, executor in executors_by_member(world).items():
+            if name not in [member.name for member in saved_record(world).members]:
                 executor.core.pause()
 
     _after_command(world, Launch, lambda: world.clock.call_after(0.3, cut_off))
@@ -140,7 +145,7 @@ def _bootstrapping_world(cores: Cores | None) -> World:
 
 def _member_hosts(world: World) -> list[str]:
     """Return the hosts of the agents on which the record places members."""
-    ids = [member.agent_id for member in durable(world).members]
+    ids = [member.agent_id for member in saved_record(world).members]
     return [agent for agent in world.mesos.agents if world.mesos.agent_id(agent) in ids]
 
 
@@ -149,14 +154,14 @@ def a_quorum_is_lost_that_nobody_saw(cores: Cores | None = None) -> World:
     world = _bootstrapping_world(cores)
     pairs = [(world.scheduler.host.name, agent) for agent in world.mesos.agents]
     _after_command(world, Launch, lambda: _cut(world, pairs))
-    reach(world, lambda: len(by_name(world)) == 3)
-    world.run(A_MOMENT)
-    first, *others = by_name(world).values()
+    run_until(world, lambda: len(executors_by_member(world)) == 3)
+    world.run(SHORT_WAIT_SECONDS)
+    first, *others = executors_by_member(world).values()
     for executor in others:
         executor.kill()
     assert first.etcd is not None
     first.etcd.kill()
-    world.run(A_MOMENT)
+    world.run(SHORT_WAIT_SECONDS)
     _heal(world, pairs)
     world.run(100.0)
     return world
@@ -181,7 +186,7 @@ def a_seed_finds_no_room(cores: Cores | None = None) -> World:
 def the_majority_is_back_in_time(cores: Cores | None = None) -> World:
     """A partition heals just as the survivor is asked for a snapshot, which it is slow to take."""
     world = _cluster_of_three(cores)
-    members = by_name(world)
+    members = executors_by_member(world)
     away = [members[name].container.host.name for name in ("etcd-1", "etcd-2")]
     pairs = [(host, other) for host in away for other in world.network.endpoints if other != host]
 
@@ -189,7 +194,7 @@ def the_majority_is_back_in_time(cores: Cores | None = None) -> World:
         survivor = members["etcd-3"].core
         survivor.pause()
         _heal(world, pairs)
-        world.clock.call_after(A_MOMENT, survivor.resume)
+        world.clock.call_after(SHORT_WAIT_SECONDS, survivor.resume)
 
     _cut(world, pairs)
     on_executor_command(
@@ -204,8 +209,8 @@ def the_newest_backup_is_damaged(cores: Cores | None = None) -> World:
     """All members are lost, and the automatic restore finds the newest backup damaged."""
     world = _cluster_of_three(cores, backup_interval=30.0, restore_automatic=True)
     world.run(120.0)
-    world.inject(BackupRots(pick=0, seconds=A_MOMENT))
-    world.inject(EverybodyKilled(pick=0, seconds=A_MOMENT))
+    world.inject(BackupRots(pick=0, seconds=SHORT_WAIT_SECONDS))
+    world.inject(EverybodyKilled(pick=0, seconds=SHORT_WAIT_SECONDS))
     world.run(300.0)
     return world
 
@@ -223,7 +228,7 @@ def a_takeover_is_contested(cores: Cores | None = None) -> World:
 
 def the_record_is_out_of_reach(cores: Cores | None = None) -> World:
     """When a scheduler takes over, no ZooKeeper server answers for a while."""
-    world = _cluster_of_three(cores, probe_interval=A_MOMENT)
+    world = _cluster_of_three(cores, probe_interval=SHORT_WAIT_SECONDS)
     world.zookeeper.stop_servers()
     world.scheduler.kill()
     world.run(60.0)
@@ -232,7 +237,7 @@ def the_record_is_out_of_reach(cores: Cores | None = None) -> World:
 
 
 def the_master_is_gone_for_a_moment(cores: Cores | None = None) -> World:
-    world = _cluster_of_three(cores, probe_interval=A_MOMENT)
+    world = _cluster_of_three(cores, probe_interval=SHORT_WAIT_SECONDS)
     world.mesos.fail_over(down=1.0)
     world.run(60.0)
     return world
@@ -240,12 +245,12 @@ def the_master_is_gone_for_a_moment(cores: Cores | None = None) -> World:
 
 def _cluster_of_three(cores: Cores | None, **options: Any) -> World:
     """Return a healthy cluster of three members with one spare agent."""
-    return healthy(cores, agents=4, cluster_size=3, **options)
+    return healthy_cluster(cores, agents=4, cluster_size=3, **options)
 
 
 def _kill(world: World, *names: str) -> None:
     """Kill these members' executors at once.  Their data is lost."""
-    members = by_name(world)
+    members = executors_by_member(world)
     for name in names:
         members[name].kill()
 

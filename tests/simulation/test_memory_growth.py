@@ -6,21 +6,27 @@ import pickle
 
 from etcdmesos.cluster.observe.tasks import MAX_FORMER_TASKS
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    phase,
+    run_until,
+    saved_record,
+)
 
 
 def replaced(world: World, count: int) -> int:
     """Replace `count` members in turn, and return the size of the scheduler's model in bytes."""
     for _ in range(count):
-        oldest = durable(world).members[0].name
-        by_name(world)[oldest].kill()
-        reach(world, lambda gone=oldest: durable(world).member(gone) is None)
-        reach(world, lambda: phase(world) == "healthy")
+        oldest = saved_record(world).members[0].name
+        executors_by_member(world)[oldest].kill()
+        run_until(world, lambda gone=oldest: saved_record(world).member(gone) is None)
+        run_until(world, lambda: phase(world) == "healthy")
     return len(pickle.dumps(world.scheduler.model))
 
 
 def test_the_model_does_not_grow_with_the_number_of_replaced_members() -> None:
-    world = healthy(None, agents=5, cluster_size=3)
+    world = healthy_cluster(None, agents=5, cluster_size=3)
     few = replaced(world, MAX_FORMER_TASKS + 2)
     assert replaced(world, 12) < 1.2 * few
     assert world.scheduler.process == 1

@@ -16,8 +16,8 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from tests.cluster import make
+from tests.cluster.crash_world import Crash
 from tests.cluster.reseed.survivors import Scene, Survivor
-from tests.cluster.taken_over import Crash
 
 FAST = {
     "reseed_timeout": 30.0,
@@ -26,7 +26,7 @@ FAST = {
     "reseed_again": 5.0,
     "reseed_again_most": 20.0,
 }
-IN_VAIN = 500
+GIVE_UP_STEPS = 500
 """The number of steps after which a test concludes that no reseed will happen."""
 
 
@@ -153,13 +153,13 @@ def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.Dat
     if data.draw(st.booleans()):
         here.crash = Crash(saves=data.draw(st.integers(1, 12)), stored=data.draw(st.booleans()))
     if any(lost) and len(useful) < len(best_first):
-        here.settle(reseeded, IN_VAIN)  # the usable survivors may have been killed
+        here.settle(reseeded, GIVE_UP_STEPS)  # the usable survivors may have been killed
     elif alive and useful:
         assert here.settle(reseeded), f"{here.model.phase}: {here.model.record.reseed}"
         # A survivor that receives no command for a long time is killed, and is no candidate.
         assert here.model.record.reseeds[-1].revision == useful[0].index
     else:
-        assert not here.settle(reseeded, IN_VAIN)
+        assert not here.settle(reseeded, GIVE_UP_STEPS)
 
 
 def test_no_reseed_starts_if_the_policy_or_auto_reseed_forbids_it() -> None:
@@ -168,6 +168,6 @@ def test_no_reseed_starts_if_the_policy_or_auto_reseed_forbids_it() -> None:
         scene({1: 10}, dead=(), away=(2, 3), reseed_policy=ReseedPolicy.PROVEN),
         scene({1: 10}, dead=(2, 3), auto_reseed=False),
     ):
-        assert not here.settle(lambda model: model.record.reseed is not None, IN_VAIN * 3)
+        assert not here.settle(lambda model: model.record.reseed is not None, GIVE_UP_STEPS * 3)
         assert here.now > 100
         assert here.stored.reseed is None

@@ -10,7 +10,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.backups.keys import Difference, Entry
 from tests.end_to_end.clusters import local_cluster
-from tests.end_to_end.json_api import call, coded, keys
+from tests.end_to_end.json_api import call, keys, to_base64
 from tests.end_to_end.proxies import Proxy, proxy, watching
 from tests.end_to_end.schedulers import PROBES, VERSION
 from tests.end_to_end.stand import until
@@ -68,7 +68,7 @@ def test_deleted_keys_are_restored_by_prefix_and_by_an_undoable_rollback(tmp_pat
 
 def take_lock(url: str, holder: str) -> None:
     lease = call(url, "/v3/lease/grant", {"TTL": 3600})["ID"]
-    call(url, "/v3/kv/put", {"key": coded("/lock"), "value": coded(holder), "lease": lease})
+    call(url, "/v3/kv/put", {"key": to_base64("/lock"), "value": to_base64(holder), "lease": lease})
 
 
 def write(keys: KeyClient) -> None:

@@ -6,7 +6,7 @@ import json
 import os
 import signal
 
-from tests.end_to_end.schedulers import healthy, names, on
+from tests.end_to_end.schedulers import healthy, names, stand_on_master
 from tests.end_to_end.stand import Daemon, executor_process, until
 from tests.support import real_mesos
 
@@ -23,7 +23,7 @@ def test_status_shows_the_last_output_of_an_executor_that_cannot_start(tmp_path)
     agent = {"executor_environment_variables": json.dumps(environment)}
     with (
         real_mesos.mesos(tmp_path / "mesos", agents=1, of_agent={0: agent}) as mesos,
-        on(tmp_path, mesos.master.address) as here,
+        stand_on_master(tmp_path, mesos.master.address) as here,
     ):
         scheduler = here.scheduler("-cluster-size=1")
         why = "and this machine is aarch64: build it on such a machine"
@@ -51,7 +51,7 @@ def test_status_names_the_agent_flag_when_an_executor_cannot_register(tmp_path):
     }
     with (
         real_mesos.mesos(tmp_path / "mesos", agents=1, of_agent={0: agent}) as mesos,
-        on(tmp_path, mesos.master.address) as here,
+        stand_on_master(tmp_path, mesos.master.address) as here,
     ):
         scheduler = here.scheduler("-cluster-size=1")
 

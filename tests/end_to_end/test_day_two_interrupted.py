@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.end_to_end.clusters import Cluster, cluster
-from tests.end_to_end.killing import killed_at_each_step
+from tests.end_to_end.killing import kill_scheduler_at_each_step
 from tests.end_to_end.operators import (
     another_executor,
     answers_to_maintenance,
@@ -49,7 +49,7 @@ def add_flags(here: Cluster, *flags: str) -> None:
 
 
 def final_members(here: Cluster, done: Callable[[Any], bool]) -> list[dict[str, Any]]:
-    killed_at_each_step(here, done)
+    kill_scheduler_at_each_step(here, done)
     return here.healthy()["members"]
 
 
@@ -150,7 +150,7 @@ def test_a_pause_lets_the_current_join_finish_and_starts_no_other(tmp_path: Path
         until(lambda: "joining" in [one["step"] for one in members()], "a member joins", pause=0.0)
         here.ctl("pause")
         begun = len(members())
-        killed_at_each_step(here, voters, least=0)
+        kill_scheduler_at_each_step(here, voters, least=0)
         until(lambda: here.stats()["phase"] == "paused", "nothing is changed any more")
         assert len(voters(here.stand.record())) <= begun
         here.ctl("resume")

@@ -9,23 +9,29 @@ from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.schedulers import SchedulerReplaced, StoreAway
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
+from tests.simulation.scenarios.quorum_risks import (
+    executors_by_member,
+    healthy_cluster,
+    phase,
+    run_until,
+    saved_record,
+)
 
 
 def a_member_dies_while_zookeeper_is_away(cores: Cores | None = None) -> World:
     """The scheduler's session outlasts the outage."""
     world = World(Options(seed=1, session_timeout=20.0), cores)
     world.start()
-    reach(world, lambda: phase(world) == "healthy")
+    run_until(world, lambda: phase(world) == "healthy")
     world.inject(StoreAway(pick=0, seconds=8.0))
     world.run(1.0)
-    by_name(world)["etcd-1"].kill()
+    executors_by_member(world)["etcd-1"].kill()
     world.run(20.0)
     return world
 
 
 def a_replaced_scheduler_wakes_up(cores: Cores | None = None) -> World:
-    world = healthy(cores, agents=4, cluster_size=3)
+    world = healthy_cluster(cores, agents=4, cluster_size=3)
     world.inject(SchedulerReplaced(pick=0, seconds=5.0))
     world.run(30.0)
     return world
@@ -33,7 +39,7 @@ def a_replaced_scheduler_wakes_up(cores: Cores | None = None) -> World:
 
 def agents_are_slow_to_find_a_new_master(cores: Cores | None = None) -> World:
     """The agents register late, so the new master does not answer the first reconciliation."""
-    world = healthy(cores, agents=4, cluster_size=3)
+    world = healthy_cluster(cores, agents=4, cluster_size=3)
     world.inject(MasterAway(pick=59, seconds=5.0))
     world.run(80.0)
     return world
@@ -41,27 +47,27 @@ def agents_are_slow_to_find_a_new_master(cores: Cores | None = None) -> World:
 
 def a_third_dies_before_two_are_replaced(cores: Cores | None = None) -> World:
     """Two of five members have been removed from etcd's list when a third member dies."""
-    world = healthy(cores, agents=5)
+    world = healthy_cluster(cores, agents=5)
     for name in ("etcd-1", "etcd-2"):
-        host = by_name(world)[name].container.host.name
+        host = executors_by_member(world)[name].container.host.name
         world.mesos.power_off(host)
         world.mesos.mark_agent_gone(host)
-    reach(world, lambda: len(durable(world).members) == 3)
-    by_name(world)["etcd-3"].kill()
+    run_until(world, lambda: len(saved_record(world).members) == 3)
+    executors_by_member(world)["etcd-3"].kill()
     world.run(30.0)
     return world
 
 
 def the_volume_of_a_removed_member_returns(cores: Cores | None = None) -> World:
     """Its agent is the only one with room for the next member."""
-    world = healthy(cores, agents=3, cluster_size=3, volume_size=1024.0)
-    world.mesos.power_off(by_name(world)["etcd-1"].container.host.name)
-    reach(world, lambda: durable(world).member("etcd-1") is None)
+    world = healthy_cluster(cores, agents=3, cluster_size=3, volume_size=1024.0)
+    world.mesos.power_off(executors_by_member(world)["etcd-1"].container.host.name)
+    run_until(world, lambda: saved_record(world).member("etcd-1") is None)
     return world
 
 
 def a_learner_dies(cores: Cores | None = None) -> World:
-    world = healthy(cores, agents=4, cluster_size=3)
+    world = healthy_cluster(cores, agents=4, cluster_size=3)
     for agent in world.mesos.agents:
         world.mesos.fail_next_launch(agent)
     world.operator.replace(0)
@@ -70,7 +76,7 @@ def a_learner_dies(cores: Cores | None = None) -> World:
 
 
 def the_master_rejects_a_launch(cores: Cores | None = None) -> World:
-    world = healthy(cores, agents=4, cluster_size=3)
+    world = healthy_cluster(cores, agents=4, cluster_size=3)
     world.mesos.registry.launches_to_refuse = 1
     world.operator.replace(0)
     world.run(30.0)
@@ -78,9 +84,9 @@ def the_master_rejects_a_launch(cores: Cores | None = None) -> World:
 
 
 def the_master_fails_over_while_a_reseed_waits(cores: Cores | None = None) -> World:
-    world = healthy(cores, agents=4, cluster_size=3, reseed_timeout=40.0, ping_timeout=1.0)
+    world = healthy_cluster(cores, agents=4, cluster_size=3, reseed_timeout=40.0, ping_timeout=1.0)
     for name in ("etcd-1", "etcd-2"):
-        world.mesos.power_off(by_name(world)[name].container.host.name)
+        world.mesos.power_off(executors_by_member(world)[name].container.host.name)
     world.run(30.0)
     world.mesos.fail_over(down=1.0)
     world.run(80.0)

@@ -8,8 +8,8 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.disk_moments import all_disks_are_full, etcds_crash_in_turn
-from tests.simulation.scenarios.worst_moments import durable
+from tests.simulation.scenarios.disk_outages import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.scenarios.quorum_risks import saved_record
 
 
 @pytest.mark.parametrize("seconds", [20.0, 120.0, 700.0])
@@ -17,4 +17,4 @@ from tests.simulation.scenarios.worst_moments import durable
 def test_the_cluster_survives_without_a_reseed(story: Callable[..., World], seconds: float) -> None:
     world = story(seconds=seconds)
     settle(world, 300.0)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1

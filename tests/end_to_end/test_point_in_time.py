@@ -8,8 +8,8 @@ import time
 from pathlib import Path
 
 from etcdmesos.units import iso_ms
-from tests.end_to_end.json_api import call, coded, keys, put
-from tests.end_to_end.restores import another, cluster_with_keys
+from tests.end_to_end.json_api import call, keys, put, to_base64
+from tests.end_to_end.restores import cluster_with_keys, other_framework_flags
 from tests.end_to_end.schedulers import healthy
 from tests.end_to_end.stand import get, until
 
@@ -24,7 +24,9 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
         assert f"revision {good} as of" in here.ctl("backup", "verify", f"-at={good}")
         moment = iso_ms(time.time() + 0.001)
         here.ctl("backup", "verify", f"-at={moment}")
-        call(url, "/v3/kv/deleterange", {"key": coded("key-1"), "range_end": coded("key-2")})
+        call(
+            url, "/v3/kv/deleterange", {"key": to_base64("key-1"), "range_end": to_base64("key-2")}
+        )
 
         listed = here.ctl("changes", "-prefix=key-1", f"-since={moment}", "-o=json").splitlines()
         deleted = {one["key"] for one in map(json.loads, listed) if one["type"] == "delete"}
@@ -51,7 +53,11 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
         put(url, "key-1", "after the moment")
         here.ctl("backup", "verify", "-at=end")
         [folder] = (tmp_path / "backups").iterdir()
-        flags = (*here.flags, *another(tmp_path, 2), f"-restore-from=file://{folder}/latest")
+        flags = (
+            *here.flags,
+            *other_framework_flags(tmp_path, 2),
+            f"-restore-from=file://{folder}/latest",
+        )
         new = here.stand.scheduler(*flags, f"-restore-at={moment}", artifact_port=0)
         stats = healthy(new)
         assert keys(stats["members"][0]["clientURL"], "key-") == wanted

@@ -10,14 +10,14 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.swarm import PROBE_JITTER
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import durable, healthy
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, saved_record
 
 UNTIL_HEALED = 3600.0
 
 
-def calm(cores: Cores | None = None, **options: Any) -> World:
+def stable_cluster(cores: Cores | None = None, **options: Any) -> World:
     """Return a cluster of three that has been healthy for a minute."""
-    world = healthy(cores, 4, 3, probe_jitter=PROBE_JITTER, keeps_sandboxes=True, **options)
+    world = healthy_cluster(cores, 4, 3, probe_jitter=PROBE_JITTER, keeps_sandboxes=True, **options)
     world.run(60.0)
     return world
 
@@ -30,30 +30,30 @@ def followers(world: World) -> list[EtcdProcess]:
     return [process for process in world.etcd.processes if not process.raft.leadership]
 
 
-def names(world: World) -> list[str]:
-    return [member.name for member in durable(world).members]
+def member_names(world: World) -> list[str]:
+    return [member.name for member in saved_record(world).members]
 
 
 def a_followers_disk_hangs(cores: Cores | None = None) -> World:
     """The operator then asks for a restart of the other follower."""
-    world = calm(cores)
+    world = stable_cluster(cores)
     stuck, other = followers(world)
     delay_disks(world, [stuck.host], math.inf, UNTIL_HEALED)
     world.run(25.0)
-    world.operator.restart(names(world).index(other.options.name))
+    world.operator.restart(member_names(world).index(other.options.name))
     world.run(20.0)
     return world
 
 
 def the_scheduler_is_starved(cores: Cores | None = None) -> World:
-    world = calm(cores)
+    world = stable_cluster(cores)
     assert world.inject(SchedulerStarved(seconds=UNTIL_HEALED))
     world.run(60.0)
     return world
 
 
 def all_disks_are_slow(cores: Cores | None = None, delay: float = 1.5) -> World:
-    world = calm(cores, reseed_timeout=10.0)
+    world = stable_cluster(cores, reseed_timeout=10.0)
     delay_disks(world, [process.host for process in world.etcd.processes], delay, UNTIL_HEALED)
     world.run(60.0)
     return world

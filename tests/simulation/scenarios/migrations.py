@@ -7,13 +7,13 @@ from typing import Any
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import (
+from tests.simulation.scenarios.quorum_risks import (
     RESEEDS_WITHIN,
-    by_name,
-    durable,
-    healthy,
+    executors_by_member,
+    healthy_cluster,
     phase,
-    reach,
+    run_until,
+    saved_record,
 )
 
 
@@ -24,10 +24,12 @@ def a_cluster_is_taken_in(
 
     The operator does not confirm its removal.
     """
-    world = healthy(
+    world = healthy_cluster(
         cores, agents=cluster_size + 1, cluster_size=cluster_size, outsiders=cluster_size, **options
     )
-    reach(world, lambda: len(external_members(durable(world))) == 1 and phase(world) == "healthy")
+    run_until(
+        world, lambda: len(external_members(saved_record(world))) == 1 and phase(world) == "healthy"
+    )
     world.run(60.0)
     return world
 
@@ -39,13 +41,13 @@ def the_last_one_outside_is_away(cores: Cores | None = None) -> World:
     peers.
     """
     world = a_cluster_is_taken_in(cores)
-    [last] = external_members(durable(world))
+    [last] = external_members(saved_record(world))
     host = world.hosts[last.host]
     host.power_off()
     world.undo_after(2 * RESEEDS_WITHIN, host.power_on)
-    next(iter(by_name(world).values())).kill()
+    next(iter(executors_by_member(world).values())).kill()
     world.run(2 * RESEEDS_WITHIN)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1
     return world
 
 
@@ -56,19 +58,19 @@ def a_majority_is_lost_beside_one_outside(cores: Cores | None = None) -> World:
     operator to stop that member too.
     """
     world = a_cluster_is_taken_in(cores, cluster_size=5)
-    for executor in list(by_name(world).values())[:3]:
+    for executor in list(executors_by_member(world).values())[:3]:
         executor.kill()
     world.run(RESEEDS_WITHIN)
-    assert durable(world).generation == 1
+    assert saved_record(world).generation == 1
     return world
 
 
-def a_cluster_is_let_go(cores: Cores | None = None, **options: Any) -> World:
+def a_cluster_is_moved_out(cores: Cores | None = None, **options: Any) -> World:
     """The operator starts an external member to replace each managed member."""
     world = a_cluster_is_taken_in(cores, **options)
     assert world.outsiders is not None
     for count in (2, 3):
         world.outsiders.move_out()
-        reach(world, lambda: len(external_members(durable(world))) == count)  # noqa: B023
-        reach(world, lambda: len(durable(world).members) == 3)
+        run_until(world, lambda: len(external_members(saved_record(world))) == count)  # noqa: B023
+        run_until(world, lambda: len(saved_record(world).members) == 3)
     return world

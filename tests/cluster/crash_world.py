@@ -20,8 +20,8 @@ from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
 
-MOST_STEPS = 5000
-ALONE = make.master_state(others={"fw-1": ()})
+MAX_STEPS = 5000
+ONLY_OWN_FRAMEWORK = make.master_state(others={"fw-1": ()})
 """A master's state that lists only the scheduler's own framework."""
 
 
@@ -52,7 +52,7 @@ class World:
         self.model = make.CONTROLLER.start(self.settings)
         self.queue = deque([e.TimerFired()])
 
-    def settle(self, until: Callable[[Model], bool], steps: int = MOST_STEPS) -> bool:
+    def settle(self, until: Callable[[Model], bool], steps: int = MAX_STEPS) -> bool:
         """Run at most `steps` steps until the condition `until` holds.  Return whether it does."""
         for _ in range(steps):
             if until(self.model):
@@ -95,7 +95,7 @@ class World:
             case c.Subscribe():
                 return [e.Subscribed(framework_id="fw-1", master="m:1")]
             case c.ReadMasterState(subscription=number):
-                return [e.MasterStateRead(state=ALONE, subscription=number)]
+                return [e.MasterStateRead(state=ONLY_OWN_FRAMEWORK, subscription=number)]
             case _:
                 return self.answers(command)
 
@@ -114,15 +114,15 @@ class World:
         raise NotImplementedError
 
 
-def identity(name: str) -> str:
+def seed_member_id(name: str) -> str:
     """Return the etcd ID that the member `name` has as the seed of a new cluster."""
     return f"seed-{name}"
 
 
-def alone(name: str, cluster: str, peer_url: str, client_url: str) -> MemberList:
+def single_member_list(name: str, cluster: str, peer_url: str, client_url: str) -> MemberList:
     """Return the member list of a cluster whose only member is the seed `name`."""
     entry = ListedMember(
-        id=identity(name),
+        id=seed_member_id(name),
         name=name,
         peer_urls=(peer_url,),
         client_urls=(client_url,),

@@ -11,13 +11,13 @@ from etcdmesos.simulation.faults.proxy import (
 )
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import durable, healthy, reach
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until, saved_record
 
 
 def behind_a_proxy(cores: Cores | None = None, **options: Any) -> World:
     """Return a healthy cluster that has acknowledged a write through the proxy."""
-    world = healthy(cores, 4, cluster_size=3, proxy=True, reseed_timeout=10.0, **options)
-    assert next_write(world) == durable(world).cluster_id
+    world = healthy_cluster(cores, 4, cluster_size=3, proxy=True, reseed_timeout=10.0, **options)
+    assert next_write(world) == saved_record(world).cluster_id
     return world
 
 
@@ -25,7 +25,7 @@ def next_write(world: World) -> str:
     """Wait for a write through the proxy, and return the ID of the cluster that acknowledged it."""
     application = world.proxy.application
     previous = application.last_served
-    reach(world, lambda: application.last_served != previous)
+    run_until(world, lambda: application.last_served != previous)
     return application.last_served.cluster
 
 
@@ -49,9 +49,9 @@ def the_cluster_is_replaced_behind_a_firewall(
     cores: Cores | None = None, *, restore: bool = True
 ) -> World:
     world = behind_a_proxy(cores, backup_interval=1800.0)
-    reach(world, lambda: bool(world.operator.restorable()))
-    former = durable(world).cluster_id
+    run_until(world, lambda: bool(world.operator.restorable()))
+    former = saved_record(world).cluster_id
     assert world.inject(AdminPortBlocked(pick=int(restore), seconds=600.0))
-    reach(world, lambda: durable(world).cluster_id != former)
+    run_until(world, lambda: saved_record(world).cluster_id != former)
     next_write(world)
     return world

@@ -9,28 +9,28 @@ from etcdmesos.simulation.faults.masters import MachineScheduledSilently, Schedu
 from etcdmesos.simulation.faults.operations import MachineScheduled
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import by_name, healthy
+from tests.simulation.scenarios.quorum_risks import executors_by_member, healthy_cluster
 
-A_READING = 65.0
+SCHEDULE_READ_SECONDS = 65.0
 """Seconds within which the maintenance schedule is read."""
 
 
 def a_schedule_is_posted_again(cores: Cores | None = None) -> World:
     """The maintenance schedule is posted again while a member waits for room for its
     replacement."""
-    world = healthy(cores, agents=5)
-    world.inject(MachineScheduled(pick=0, seconds=A_READING))
-    world.run(A_READING)
+    world = healthy_cluster(cores, agents=5)
+    world.inject(MachineScheduled(pick=0, seconds=SCHEDULE_READ_SECONDS))
+    world.run(SCHEDULE_READ_SECONDS)
     world.inject(SchedulePostedAgain(pick=1))
-    world.run(A_READING)
+    world.run(SCHEDULE_READ_SECONDS)
     return world
 
 
 def nobody_asks_to_leave_a_machine(cores: Cores | None = None) -> World:
     """A member's machine is scheduled for maintenance, but Mesos sends no inverse offer."""
-    world = healthy(cores, agents=6)
-    world.inject(MachineScheduledSilently(pick=0, seconds=A_READING))
-    world.run(2 * A_READING)
+    world = healthy_cluster(cores, agents=6)
+    world.inject(MachineScheduledSilently(pick=0, seconds=SCHEDULE_READ_SECONDS))
+    world.run(2 * SCHEDULE_READ_SECONDS)
     return world
 
 
@@ -45,15 +45,15 @@ def a_namesake_is_hidden(cores: Cores | None = None) -> World:
 
 def a_machine_vanishes(cores: Cores | None = None) -> World:
     """A member's machine loses power, and Mesos does not report that yet."""
-    world = healthy(cores, agents=6)
-    world.mesos.power_off(by_name(world)["etcd-1"].container.host.name)
+    world = healthy_cluster(cores, agents=6)
+    world.mesos.power_off(executors_by_member(world)["etcd-1"].container.host.name)
     world.run(30.0)
     return world
 
 
 def users_meet_certificates(cores: Cores | None = None) -> World:
     """etcd's authentication is enabled in a cluster that uses TLS, and stays enabled."""
-    world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
+    world = healthy_cluster(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
     world.operator.set_auth_enabled(True)
     world.run(10.0)
     return world
@@ -61,9 +61,9 @@ def users_meet_certificates(cores: Cores | None = None) -> World:
 
 def a_member_with_a_certificate_is_lost(cores: Cores | None = None) -> World:
     """A member dies while authentication is enabled, and its replacement needs a certificate."""
-    world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
+    world = healthy_cluster(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
     world.operator.set_auth_enabled(True)
     world.run(10.0)
-    by_name(world)["etcd-1"].kill()
+    executors_by_member(world)["etcd-1"].kill()
     world.run(100.0)
     return world

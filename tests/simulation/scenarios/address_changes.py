@@ -8,12 +8,12 @@ from etcdmesos.simulation.faults.addresses import AddressesChanged
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.worst_moments import healthy, reach
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until
 
 
-def written_to(size: int, cores: Cores | None = None, **options: Any) -> World:
+def cluster_with_writes(size: int, cores: Cores | None = None, **options: Any) -> World:
     """Return a cluster with some writes, and without a spare agent."""
-    world = healthy(cores, size, size, keeps_sandboxes=True, ping_timeout=5.0, **options)
+    world = healthy_cluster(cores, size, size, keeps_sandboxes=True, ping_timeout=5.0, **options)
     world.run(10.0)
     return world
 
@@ -26,11 +26,11 @@ def readdress(world: World, count: int, *, new_ids: bool = False) -> None:
 
 def the_newest_copies_are_readdressed(cores: Cores | None = None) -> World:
     """The only member that keeps its address has missed some writes."""
-    world = written_to(3, cores, reseed_timeout=40.0)
+    world = cluster_with_writes(3, cores, reseed_timeout=40.0)
     behind, *others = hosts_with_executors(world)
     world.network.partition((behind,), tuple(others))
     written = world.workload.acknowledged
-    reach(world, lambda: world.workload.acknowledged >= written + 3)
+    run_until(world, lambda: world.workload.acknowledged >= written + 3)
     readdress(world, 2)
     world.network.heal_all()
     world.run(100.0)
