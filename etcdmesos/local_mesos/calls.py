@@ -94,6 +94,7 @@ class _NonJsonConstant(Exception):
 
 
 def _reject_constant(name: str) -> None:
+    """Reject NaN and Infinity, which Python's JSON parser accepts but Mesos' does not."""
     raise _NonJsonConstant(name)
 
 

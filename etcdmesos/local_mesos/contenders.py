@@ -194,14 +194,14 @@ class Contenders:
             await contender.join_election()
 
     async def hand_over(self) -> int:
-        """Remove the leader from the election.  Free the next master's port, and return it."""
+        """Remove the leading master's znode.  Free the next master's port, and return that port."""
         await self._queue[0].leave_election()
         self._queue.append(self._queue.pop(0))
         await self._queue[0].stop_listening()
         return self._queue[0].port
 
     async def rejoin(self) -> None:
-        """Put the former leader back into the election, behind the other masters."""
+        """Put the former leader back into the Mesos masters' election, last in line."""
         last = self._queue[-1]
         if last is not self._queue[0]:
             await last.stand_by()

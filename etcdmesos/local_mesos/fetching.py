@@ -54,6 +54,7 @@ def write_log(log: IO[str], text: str, level: str = "I") -> None:
 
 
 def _fetch(item: dict[str, Any], url: str, sandbox: str, cache: str) -> str:
+    """Fetch one URI into the sandbox, through the cache if the agent says so; return its path."""
     uri, action = item["uri"], item["action"]
     target = os.path.join(sandbox, uri.get("output_file") or base_name(url))
     os.makedirs(os.path.dirname(target), exist_ok=True)

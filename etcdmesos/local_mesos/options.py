@@ -266,6 +266,7 @@ def render_attributes(attributes: dict[str, str]) -> list[Json]:
 
 
 def _typed_value(value: str) -> Json:
+    """Infer a Mesos attribute's type from its text, and return the type and value fields."""
     if match := _RANGES.fullmatch(value):
         pairs = [pair.strip().split("-") for pair in match[1].split(",")]
         ranges = [{"begin": int(begin), "end": int(end)} for begin, end in pairs]

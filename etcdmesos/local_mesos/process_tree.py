@@ -88,12 +88,16 @@ def _is_mesos_variable(name: bytes) -> bool:
 
 
 def kill(leaders: set[int], marks: tuple[str, ...] = ()) -> None:
-    """Kill the containers with SIGKILL, and wait until their processes have exited."""
+    """Kill containers with SIGKILL, and wait until their processes have exited.
+
+    `leaders` are their first processes' PIDs, and `marks` are directories that hold their
+    sandboxes.
+    """
     deadline = time.monotonic() + _KILL_TIMEOUT_SECONDS
     remaining: set[int] = set()
     while time.monotonic() < deadline:
-        # Search again, because a process may have forked.  Follow the killed ones by their IDs:
-        # an exiting process loses its environment, and so its mark, before it closes its ports.
+        # Search again, because a process may have forked.  Follow the killed ones by PID: an
+        # exiting process loses the environment that identifies it before it closes its ports.
         remaining = container_pids(leaders | remaining, marks)
         if not remaining:
             return

@@ -163,6 +163,7 @@ class _Field(NamedTuple):
 
 @cache
 def _fields(message: str) -> dict[str, _Field]:
+    """Parse the schema of the protobuf type `message` into its fields, by name."""
     definitions = _FIELD.findall(MESSAGES[message])
     return {
         name: _Field(name, label, kind, _convert_scalar(name, kind, default) if default else None)
@@ -209,7 +210,10 @@ def _convert_message(message: str, value: Json) -> Json:
 
 
 def _convert_value(field: _Field, value: Any) -> Any:
-    """Convert one value of a field.  Return None for an unknown enum value that may be dropped."""
+    """Convert one JSON value to the protobuf type of `field`.
+
+    An unknown enum value gives None, or an error if the field is required (label "!").
+    """
     name, label, kind, _ = field
     if kind == "any":
         return value
@@ -231,6 +235,7 @@ def _type_error(name: str, value: Any) -> NotAMessage:
 
 
 def _convert_scalar(name: str, kind: str, value: Any) -> Any:
+    """Convert the JSON value of the field `name` to the protobuf scalar type `kind`."""
     if kind in ENUMS:
         return value
     if kind in ("text", "bytes"):
@@ -255,6 +260,7 @@ def _cast_to_integer(kind: str, value: float) -> int:
 
 
 def _parse_quoted(name: str, json_type: str, text: str) -> Any:
+    """Parse a number or boolean that was sent as a string, as Mesos does.  Raises NotAMessage."""
     try:
         value = json.loads(text, parse_constant=_refuse_constant)
     except ValueError:
@@ -269,11 +275,15 @@ def _parse_quoted(name: str, json_type: str, text: str) -> Any:
 
 
 def _refuse_constant(name: str) -> None:
+    """Reject NaN and Infinity, which Python's JSON parser accepts but Mesos' does not."""
     raise ValueError(name)
 
 
 def unparsed_remainder(text: str) -> str:
-    """Return the rest of invalid JSON from where Mesos' parser stops, which its error quotes."""
+    """Return the part of invalid JSON that Mesos' syntax error quotes.
+
+    Mesos' parser has consumed a leading number, or as much as matches null, true or false.
+    """
     for literal in ("null", "true", "false"):
         if text.startswith(literal[0]):
             matched = 1
@@ -297,7 +307,10 @@ def normalize_base64(name: str, text: str) -> str:
 
 
 def _missing_fields(message: str, value: Json, path: str) -> Iterator[str]:
-    """Yield the path of every required field that is missing, also in nested messages."""
+    """Yield the path of every missing required field, also in nested messages.
+
+    The label "!" marks a required field, and "*" a repeated one.
+    """
     fields = _fields(message).values()
     for field in fields:
         if field.label == "!" and field.name not in value:

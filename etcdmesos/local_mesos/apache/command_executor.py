@@ -98,6 +98,7 @@ class CommandExecutor:
             time.sleep(random.uniform(0, self._max_backoff))  # noqa: S311 - no secret
 
     def _subscribe(self) -> None:
+        """Subscribe to the agent, and queue its RecordIO events until the stream ends."""
         updates = [{"status": status} for status in list(self._unacknowledged.values())]
         tasks = [self._task] if updates else []
         body = {"unacknowledged_tasks": tasks, "unacknowledged_updates": updates}

@@ -136,6 +136,7 @@ def redirect(descriptor: int, path: str, flags: int) -> None:
 
 
 def switch_user(user: str, groups: list[int] | None) -> None:
+    """Drop root privileges to `user`, who also becomes the owner of stdout and stderr."""
     import pwd
 
     account = pwd.getpwnam(user)

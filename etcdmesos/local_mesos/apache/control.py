@@ -91,6 +91,7 @@ class Control:
         }
 
     async def _agent_state(self, name: str) -> str:
+        """Return the agent's state: "down", "cut" (partitioned), "paused", "recovering" or "up"."""
         agent = self._agents[name]
         if not agent.running:
             return "down"
@@ -168,9 +169,9 @@ class Control:
     async def _fail_over(self, body: Json) -> Json:
         """Restart the master at the same address.  It keeps only its registry of agents.
 
-        Its znode, if any, stays for `session` seconds.  It is then down for `down` seconds.  It is
-        announced to the agents `agents_after` seconds after it is healthy.  Its recovery time
-        cannot be set.
+        `body` sets three delays in seconds: `session` until the old master's znode (if any) is
+        deleted, `down` until the new master starts, and `agents_after` until the agents hear of it.
+        The master's recovery time cannot be set.
         """
         session, down = seconds_field(body, "session", 0.0), seconds_field(body, "down", 0.0)
         agents_after = seconds_field(body, "agents_after", 0.2)
@@ -258,6 +259,7 @@ def agent_flags(options: Options, number: int) -> dict[str, str]:
 
 
 def _domain_flag(options: Options, number: int) -> dict[str, str]:
+    """Return the `--domain` flag (region and zone) of agent `number`, if it has a domain."""
     domain = options.domain(number)
     return {} if domain is None else {"domain": json.dumps(domain)}
 

@@ -41,6 +41,7 @@ class Option(ctypes.Structure):
 
 
 def string(text: str) -> String:
+    """Return `text` in the memory layout of a C++ std::string."""
     return String(text.encode(), len(text.encode()))
 
 
@@ -52,6 +53,11 @@ class Detector:
     """
 
     def __init__(self, mesos: ctypes.CDLL) -> None:
+        """Patch libmesos so that its agent follows our master, not the one in this process.
+
+        StandaloneMasterDetector::appoint(MasterInfo) is overwritten with a jump to
+        `_capture_detector`.
+        """
         self._mesos = mesos
         self._detector: int | None = None
         self._master = ""
@@ -71,6 +77,10 @@ class Detector:
         ctypes.memmove(replaced, jump, len(jump))
 
     def _capture_detector(self, detector: int, _local_master: int) -> None:
+        """Keep the address of libmesos' master detector, and appoint the real leader on it.
+
+        The patched libmesos calls this instead of appointing its unused in-process master.
+        """
         self._detector = detector
         self.appoint(self._master)
 
@@ -86,7 +96,10 @@ class Detector:
 
 
 def start(mesos: ctypes.CDLL, actor: str) -> None:
-    """Start the daemons that the environment configures.  `actor` serves /api/v1."""
+    """Start libmesos' daemons in this process, by calling C++ functions by their mangled names.
+
+    The environment configures them.  `actor` is the libprocess actor that serves /api/v1.
+    """
     none = Option(NONE)
     root = Option(SOME, string(actor))
     mesos[f"_ZN7process10initializeERK6OptionI{STRING}ES9_S9_"](
@@ -105,6 +118,7 @@ _keep_alive: list[object] = []
 
 
 def main() -> None:
+    """Run a master or an agent until stdin closes.  An agent reads leader addresses from stdin."""
     # The loader has already read this path, and executors must not inherit it.
     os.environ.pop("LD_LIBRARY_PATH", None)
     library, role = sys.argv[1:]

@@ -43,7 +43,7 @@ class AgentEndpoints:
         self._files = Files(self._all_executors)
 
     def install(self, endpoints: Endpoints) -> None:
-        """Serve the endpoints."""
+        """Register the agent's read-only HTTP routes on `endpoints`."""
         endpoints.add("/health", self._health)
         endpoints.add("/version", self._version)
         endpoints.add("/flags", self._flags)
@@ -150,6 +150,7 @@ class AgentEndpoints:
         )
 
     async def _statistics(self, request: Request) -> Response:
+        """Serve /monitor/statistics, which is /containers without the IDs and statuses."""
         containers = [self._container_json(executor) for executor in self._running_executors()]
         for container in containers:
             del container["container_id"], container["status"]
@@ -176,7 +177,7 @@ class AgentEndpoints:
         }
 
     def metrics(self) -> dict[str, float]:
-        """Return the subset of /metrics/snapshot that the model can compute."""
+        """Return the subset of /metrics/snapshot that the embedded agent can compute."""
         disk = self._disk
         running = sum(
             task.state == "TASK_RUNNING"
@@ -195,6 +196,7 @@ class AgentEndpoints:
         return json_response(request, self.metrics())
 
     async def _operator(self, request: Request) -> Response:
+        """Serve the agent's v1 operator API (POST /api/v1)."""
         if request.method != "POST":
             return method_not_allowed(request)
         try:
@@ -210,6 +212,7 @@ class AgentEndpoints:
         return json_response(request, {"type": kind, kind.lower(): body})
 
     def _operator_body(self, kind: str, call: Json) -> Json:
+        """Return the response body for an operator API call of the type `kind`."""
         if kind == "LIST_FILES":
             return self._files.operator_list(call)
         if kind == "READ_FILE":
@@ -248,6 +251,7 @@ class AgentEndpoints:
         raise Refused(400, text)
 
     def _operator_container(self, executor: Executor) -> Json:
+        """Return the executor's container as the operator API's GET_CONTAINERS lists it."""
         container = self._container_json(executor)
         return {
             "framework_id": {"value": executor.framework_id},

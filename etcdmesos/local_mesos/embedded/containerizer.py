@@ -69,7 +69,7 @@ class Containerizer:
         shutil.rmtree(self.work_dir / "volumes", ignore_errors=True)
 
     def attach(self, daemon: Agent) -> None:
-        """Serve a newly started daemon, and subscribe the running command executors to it."""
+        """Use a newly started agent, and subscribe the running command executors to it."""
         self.daemon = daemon
         for executor in self._disk.executors.values():
             if isinstance(executor.process, CommandExecutor) and executor.process.running:
@@ -212,6 +212,7 @@ class Containerizer:
         return executor.process is not None and executor.process.running
 
     def kill(self, executor: Executor) -> None:
+        """Kill the executor's container in the background."""
         process = executor.process
         if isinstance(process, CommandExecutor):
             self._spawn(process.destroy())
@@ -230,7 +231,10 @@ class Containerizer:
         self._link_volumes(executor, task.amount.scalars)
 
     def _link_volumes(self, executor: Executor, kinds: Iterable[str]) -> None:
-        """Symlink persistent volumes into the sandbox, as Mesos does without an image."""
+        """Symlink persistent volumes into the sandbox, as Mesos does without an image.
+
+        `kinds` are resource keys; those that are not volumes are skipped.
+        """
         for kind in kinds:
             if isinstance(kind, TaggedKind) and volume_of(kind):
                 folder = self._volume_folder(kind)
@@ -241,10 +245,11 @@ class Containerizer:
                     link.symlink_to(folder)
 
     def delete_volume(self, kind: str) -> None:
+        """Delete the folder of the persistent volume whose resource key is `kind`."""
         shutil.rmtree(self._volume_folder(kind), ignore_errors=True)
 
     def _volume_folder(self, kind: str) -> Path:
-        """Return a persistent volume's folder on the agent."""
+        """Return the folder of the persistent volume whose resource key is `kind`."""
         assert isinstance(kind, TaggedKind)
         role = str(kind.tags["role"]).replace("/", " ")
         return self.work_dir / "volumes/roles" / role / volume_of(kind)

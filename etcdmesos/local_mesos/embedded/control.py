@@ -129,6 +129,7 @@ class Control:
         return self._agent_status(name)
 
     async def _failover(self, body: Json) -> Json:
+        """Replace the leading master, with the delays in `body`, and return the new master's ID."""
         master_id = await self._mesos.fail_over(
             session=seconds_field(body, "session", 0.0),
             down=seconds_field(body, "down", 0.0),
@@ -146,12 +147,15 @@ class Control:
         return {"state": "up"}
 
     async def _drop(self, body: Json) -> Json:
+        """Drop the next Mesos messages that `body` describes."""
         return self._add_message_rule(body, None)
 
     async def _delay(self, body: Json) -> Json:
+        """Delay the next Mesos messages that `body` describes."""
         return self._add_message_rule(body, seconds_field(body, "seconds", None))
 
     def _add_message_rule(self, body: Json, delay: float | None) -> Json:
+        """Delay the messages that `body` describes by `delay` seconds, or drop them if None."""
         kind = body.get("kind")
         count = body.get("count", 1)
         direction = body.get("direction")
@@ -166,6 +170,7 @@ class Control:
         return {"messages": self._mesos.disturbances.pending()}
 
     async def _clear(self, _body: Json) -> Json:
+        """Remove all rules that drop or delay messages, and report how many there were."""
         return {"cleared": self._mesos.disturbances.clear()}
 
     async def _rescind(self, body: Json) -> Json:

@@ -52,6 +52,7 @@ class _SchedulerStream(EventStream):
         self._disturbances = disturbances
 
     def send(self, event: Json) -> None:
+        """Send an event to the scheduler, unless an injected fault drops or delays it."""
         kind = event["type"].capitalize()
         self._disturbances.deliver(kind, "to_scheduler", None, super().send, event)
 
@@ -91,7 +92,7 @@ class Master(master.Master):
     # Life cycle
 
     async def lead(self, recovery: float = 0.0) -> None:
-        """Listen and begin to offer; schedulers are refused for `recovery` seconds."""
+        """Listen and start making offers.  Schedulers are refused for `recovery` seconds."""
         self.start(recovery)
         await self._listener.open()
 
@@ -195,6 +196,7 @@ class Master(master.Master):
         }
 
     def _master_info(self) -> Json:
+        """Return the MasterInfo with the fault domain and cluster name that /state also shows."""
         return {**self.info(), **self._domain, "cluster": CLUSTER}
 
     def flags(self) -> dict[str, str]:
@@ -210,7 +212,7 @@ class Master(master.Master):
         )
 
     def metrics(self) -> dict[str, float]:
-        """Return the subset of /metrics/snapshot that the model can compute."""
+        """Return the subset of /metrics/snapshot that the embedded master can compute."""
         records = self.records
         agents = list(records.agents.values())
         total = resources.total(agent.total for agent in agents)
@@ -271,7 +273,7 @@ class Agent(agent.Agent):
         master: str,
         aborted: Callable[[], None],
     ) -> None:
-        """Create the agent.  It calls `aborted` when it crashes, and that must `stop` it."""
+        """Create the agent.  On a crash it calls `aborted`, which must then call `stop`."""
         super().__init__(clock, random, settings, disk, containerizer)
         self._containerizer = containerizer
         self._on_abort = aborted

@@ -38,7 +38,7 @@ class Files:
         self._executors = executors
 
     def install(self, endpoints: Endpoints) -> None:
-        """Serve the endpoints."""
+        """Register the agent's /files routes on `endpoints`."""
         endpoints.add("/files/browse", self._browse)
         endpoints.add("/files/read", self._read)
         endpoints.add("/files/download", self._download)
@@ -99,6 +99,7 @@ class Files:
             return _error_response(error)
 
     async def _read(self, request: Request) -> Response:
+        """Serve /files/read.  An offset of -1 asks for the file's size, and no data."""
         try:
             path = _path_parameter(request)
             offset = _int_parameter(request, "offset", -1)
@@ -127,6 +128,7 @@ class Files:
         return response
 
     async def _debug(self, request: Request) -> Response:
+        """Serve /files/debug, which maps each path that clients may request to its sandbox."""
         return json_response(request, dict(sorted(self.attached().items())))
 
     def operator_list(self, call: Json) -> Json:

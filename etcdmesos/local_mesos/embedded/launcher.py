@@ -90,6 +90,7 @@ class Containers:
         container: Container,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
+        """Wait for the container's first process, and pass its wait status to the event loop."""
         # Each container has its own thread, because not every kernel and sandbox supports pidfd.
         code = process.wait()
         status = -code if code < 0 else code << 8

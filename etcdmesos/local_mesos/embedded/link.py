@@ -47,6 +47,7 @@ class _Rule:
     delay: float | None
 
     def matches(self, kind: str, direction: Direction, agent: str | None) -> bool:
+        """Return whether this drop or delay rule applies to a message of the type `kind`."""
         same_message = self.kind in ("*", kind) and self.direction == direction
         return same_message and self.count > 0 and self.agent in (None, agent)
 
@@ -60,7 +61,7 @@ class Disturbances:
     def add(
         self, kind: str, direction: Direction, agent: str | None, count: int, delay: float | None
     ) -> None:
-        """Delay the next `count` messages by `delay` seconds, or drop them if it is None."""
+        """Delay the next `count` messages of the type `kind`, or drop them if `delay` is None."""
         self._rules.append(_Rule(kind, direction, agent, count, delay))
 
     def clear(self) -> int:
@@ -70,7 +71,7 @@ class Disturbances:
         return count
 
     def pending(self) -> list[Json]:
-        """Return the rules that are not used up."""
+        """Return the drop and delay rules that are not used up."""
         return [vars(rule) for rule in self._rules]
 
     def deliver(
@@ -163,6 +164,7 @@ class Link:
         return agent_end
 
     def _send(self, direction: Direction, message: Any, arrive: Callable[[Any], object]) -> None:
+        """Pass `message` to `arrive`, unless an injected fault drops or delays it."""
         kind = type(message).__name__
         self._disturbances.deliver(kind, direction, self._agent_name, arrive, message)
 

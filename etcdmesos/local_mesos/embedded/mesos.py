@@ -146,6 +146,7 @@ class EmbeddedMesos:
             await self._control.start()
             for name in self.machines:
                 await self.start_agent(name)
+            # Wait until every running agent has registered.
             while any(m.agent and m.agent.master is None for m in self.machines.values()):
                 await asyncio.sleep(0.001)
         except BaseException:
@@ -184,7 +185,7 @@ class EmbeddedMesos:
             await agent.stop()
 
     def _on_agent_aborted(self, name: str) -> None:
-        """Log Mesos' crash message, and kill the agent in the background."""
+        """Kill an agent that crashed on an update's invalid UUID, and log what Mesos would."""
         _log.error("%s aborted: Try::get() but state == ERROR: Not a valid UUID", name)
         kill_task = asyncio.create_task(self.kill_agent(name))
         self._kill_tasks.add(kill_task)

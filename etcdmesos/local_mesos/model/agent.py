@@ -83,7 +83,11 @@ class Agent(Daemon):
             self.register(delay)
 
     def _finish_recovery(self, delay: float) -> None:
-        """Note the executors that did not resubscribe, serve the others, and register."""
+        """End the agent's recovery, and register with the master.
+
+        Executors that resubscribed get their queued tasks.  The others are destroyed after
+        registration.
+        """
         self.recovering = False
         for executor in self.disk.executors.values():
             if executor.phase == "registering":
@@ -208,6 +212,7 @@ class Agent(Daemon):
                 self.executors.on_reregistration_timeout(executor)
 
     def _watch_pings(self) -> None:
+        """Call `on_ping_timeout` if the master's ping is overdue, or check again when it is due."""
         if self.master is None:
             return
         due = self.last_ping + self._ping_timeout
@@ -245,6 +250,7 @@ class Agent(Daemon):
         self._handlers[type(message)](message)
 
     def _on_ping(self, message: messages.PingSlave) -> None:
+        """Answer the master's ping, and register again if it counts this agent as disconnected."""
         self.last_ping = self.clock.now
         self.send_to_master(messages.PongSlave())
         if not message.connected and self.master is not None:
@@ -259,11 +265,11 @@ class Agent(Daemon):
             self.updates.resume()
 
     def _apply_operation(self, message: messages.ApplyOperation) -> None:
-        """Checkpoint the converted resources, and delete the data of destroyed volumes."""
+        """Apply a reservation or volume operation, and delete the data of destroyed volumes."""
         self.disk.total = self.disk.total - message.before + message.after
-        for kind in message.before.scalars:
-            if volume_of(kind) and volume_of(kind) not in message.after.volumes():
-                self._machine.delete_volume(kind)
+        for resource_key in message.before.scalars:
+            if volume_of(resource_key) and volume_of(resource_key) not in message.after.volumes():
+                self._machine.delete_volume(resource_key)
 
 
 RECOVERING = "Agent has not finished recovery"
@@ -339,7 +345,7 @@ class ExecutorCalls:
             executor.stream = None
 
     def _handle_update(self, executor: Executor, received: JsonView) -> None:
-        """Record, forward and acknowledge a status update.  Only acknowledge a duplicate."""
+        """Record, forward and acknowledge a status update.  A duplicate is only acknowledged."""
         agent_id = self._agent.disk.agent_id
         if received.get("agent_id", {}).get("value", agent_id) != agent_id:
             return
@@ -349,7 +355,7 @@ class ExecutorCalls:
         if status["uuid"] in executor.seen_update_uuids:
             self._acknowledge(executor, status)
         elif task is None or task.terminal:
-            # Mesos forwards it, but does not own it: no container_status, no ACKNOWLEDGED.
+            # Mesos forwards such an update, but adds no container_status and sends no ACKNOWLEDGED.
             self._agent.updates.add(executor.framework_id, status)
         else:
             executor.seen_update_uuids[status["uuid"]] = None

@@ -90,6 +90,7 @@ class Frameworks:
         return error or ""
 
     def _add_or_update(self, framework_id: str, info: Json) -> Framework:
+        """Add a subscribing framework, or fail a known one over to its new scheduler."""
         records = self._records
         now = self._daemon.clock.now
         framework = records.frameworks.get(framework_id)

@@ -246,5 +246,6 @@ class StatusUpdateManager:
         )
 
     def _retry_if_unacknowledged(self, stream: UpdateStream, status: Json, attempt: int) -> None:
+        """Resend `status` if it is still pending, and no later send has set its own retry timer."""
         if stream.pending and stream.pending[0] is status and stream.attempt == attempt:
             self._forward(stream)

@@ -40,7 +40,10 @@ class Conversion:
 
 
 def conversion_for(operation: JsonView, role: str) -> Conversion:
-    """Return the effect of an operation by a framework in `role`.  Raises ValueError if invalid."""
+    """Return the resources before and after a RESERVE, UNRESERVE, CREATE or DESTROY operation.
+
+    Raises ValueError if it is invalid for a framework in `role`.
+    """
     kind = operation["type"]
     items: Sequence[JsonView] = operation.get(kind.lower(), {}).get(
         RESOURCE_FIELD_BY_OPERATION[kind], ()
@@ -59,7 +62,7 @@ def conversion_for(operation: JsonView, role: str) -> Conversion:
 
 
 def check_conversion(change: Conversion, offered: Resources, agent_total: Resources) -> None:
-    """Raise ValueError if the conversion exceeds the offer or reuses a persistence ID."""
+    """Raise ValueError if an operation's `change` exceeds the offer or reuses a persistence ID."""
     if not offered.contains(change.before):
         raise ValueError("Invalid operation: the resources are not contained in what was offered")
     if (change.after.volumes() - change.before.volumes()) & agent_total.volumes():
@@ -71,12 +74,12 @@ def _check_resource(item: JsonView, role: str, *, of_volumes: bool) -> None:
 
     It must also be a persistent volume if `of_volumes` is set, and must not be one otherwise.
     """
-    tags = resources.tags_of(item)
-    if role == UNRESERVED_ROLE or tags.get("role") != role:
+    qualifiers = resources.tags_of(item)
+    if role == UNRESERVED_ROLE or qualifiers.get("role") != role:
         raise ValueError(f"A reserve operation was attempted with a resource not of role '{role}'")
-    if "reservation" not in tags:
+    if "reservation" not in qualifiers:
         raise ValueError("Resource is not dynamically reserved")
-    if ("persistence" in tags.get("disk", {})) != of_volumes:
+    if ("persistence" in qualifiers.get("disk", {})) != of_volumes:
         raise ValueError(
             "'persistence' is not set in DiskInfo"
             if of_volumes
@@ -90,6 +93,7 @@ def _unreserved(item: JsonView) -> Json:
 
 
 def _without_volume(item: JsonView) -> Json:
+    """Return a volume's JSON resource as plain disk, keeping only the disk's `source`."""
     disk = {name: value for name, value in item["disk"].items() if name == "source"}
     rest = {name: value for name, value in item.items() if name != "disk"}
     return {**rest, "disk": disk} if disk else rest
@@ -256,6 +260,7 @@ class AcceptHandler:
             self._reject_tasks(framework, [requested], "TASK_ERROR", error, "REASON_TASK_INVALID")
             return remaining
         registry = self._records.registry
+        # An injected fault: act as if the ACLs forbade this launch.
         if registry.launches_to_refuse:
             registry.launches_to_refuse -= 1
             text = f"Not authorized to launch as user '{framework.info['user']}'"

@@ -39,7 +39,10 @@ class TaggedKind(str):
 
     @classmethod
     def of(cls, name: str, tags: JsonView) -> TaggedKind:
-        """Build a kind that compares as in Mesos, which ignores where a volume is mounted."""
+        """Build a resource's key from its name and its `tags` (role, reservation and disk).
+
+        Keys compare as in Mesos, which ignores where a volume is mounted.
+        """
         compared_tags = dict(tags)
         if disk := compared_tags.get("disk"):
             compared_tags["disk"] = {key: disk[key] for key in ("source",) if key in disk}
@@ -51,12 +54,12 @@ class TaggedKind(str):
 
 
 def name_of(kind: str) -> str:
-    """Return the resource name of a kind, such as `cpus`."""
+    """Return the name, such as `cpus`, in the resource key `kind`."""
     return kind.name if isinstance(kind, TaggedKind) else kind
 
 
 def role_of(kind: str) -> str:
-    """Return the role that a kind of resource is reserved for, or "*"."""
+    """Return the role for which the resource with the key `kind` is reserved, or "*"."""
     return (
         str(kind.tags.get("role", UNRESERVED_ROLE))
         if isinstance(kind, TaggedKind)
@@ -65,7 +68,7 @@ def role_of(kind: str) -> str:
 
 
 def volume_of(kind: str) -> str:
-    """Return the persistence ID of a kind of resource, or "" if it is not a volume."""
+    """Return the persistence ID in the resource key `kind`, or "" if it is not a volume."""
     if not isinstance(kind, TaggedKind):
         return ""
     return str(kind.tags.get("disk", {}).get("persistence", {}).get("id", ""))
@@ -142,11 +145,11 @@ class Resources:
         return not any(self.scalars.values()) and not any(self.ranges.values())
 
     def scalar(self, name: str) -> float:
-        """Return the amount of a scalar resource, summed over all its kinds."""
+        """Return the total amount of the scalar resource `name`, whether reserved or not."""
         return sum(n for kind, n in self.scalars.items() if name_of(kind) == name) / 1000
 
     def kinds(self) -> list[str]:
-        """Return the kinds present in Mesos' order, which puts untagged resources first."""
+        """Return the resource keys in Mesos' order, with plain unreserved resources first."""
 
         def sort_key(kind: str) -> tuple[bool, int, str]:
             name = name_of(kind)
@@ -177,6 +180,8 @@ class Resources:
         return self._with_roles(UNRESERVED_ROLE)
 
     def _with_roles(self, *roles: str) -> Resources:
+        """Return the resources that are reserved for one of `roles`; "*" selects the unreserved."""
+        # Fast path: all keys are plain names, so nothing is reserved.
         if not any(isinstance(kind, TaggedKind) for kind in (*self.scalars, *self.ranges)):
             return self if UNRESERVED_ROLE in roles else NONE
         return Resources(
@@ -224,7 +229,7 @@ def parse(resources: Iterable[JsonView]) -> Resources:
 
 
 def tags_of(resource: JsonView) -> Json:
-    """Return the fields that set a JSON resource apart from others of the same name.
+    """Return a JSON resource's qualifying fields ("tags"), such as role, reservation and disk.
 
     `reservations` is converted to the older `role` and `reservation` fields.
     """
@@ -240,6 +245,7 @@ def tags_of(resource: JsonView) -> Json:
 
 
 def _kind(resource: JsonView) -> str:
+    """Return a JSON resource's key: its name, with any role, reservation and disk fields."""
     name = str(resource.get("name", ""))
     tags = tags_of(resource)
     return TaggedKind.of(name, tags) if tags else name
@@ -347,18 +353,19 @@ def validation_error(tasks: Iterable[JsonView]) -> str | None:
 
 
 def _resource_error(item: JsonView) -> str | None:
-    kind = item["type"]
+    """Return Mesos' error message for an invalid JSON resource, or None if it is valid."""
+    value_type = item["type"]
     value_fields = {name for name in ("scalar", "ranges", "set") if name in item}
     if not item["name"]:
         return "Empty resource name"
-    if kind == "TEXT":
+    if value_type == "TEXT":
         return "Unsupported resource type"
-    if value_fields != {kind.lower()}:
-        return f"Invalid {kind.lower()} resource"
-    if kind == "SCALAR":
+    if value_fields != {value_type.lower()}:
+        return f"Invalid {value_type.lower()} resource"
+    if value_type == "SCALAR":
         value = float(item["scalar"]["value"])
         return "Invalid scalar resource: value <= 0" if value and round(value * 1000) <= 0 else None
-    if kind == "RANGES":
+    if value_type == "RANGES":
         pairs = sorted(_parse_ranges(item))
         if any(begin > end for begin, end in pairs):
             return "Invalid ranges resource: begin > end"

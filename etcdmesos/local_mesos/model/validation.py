@@ -83,6 +83,7 @@ def task_error(
 def _resources_error(
     task: Json, existing_executor: JsonView | None, available: Resources, role: str
 ) -> str | None:
+    """Return why the task's resources are invalid or exceed `available`, or None."""
     if not task.get("resources"):
         return "Task uses no resources"
     for owner, items in (
@@ -147,6 +148,7 @@ def _compared_fields(info: JsonView) -> Json:
 
 
 def _variable_error(command: Json) -> str | None:
+    """Return an error if an environment variable lacks its `value` or `secret`, or else None."""
     for variable in command.get("environment", {}).get("variables", []):
         kind = variable.get("type", "VALUE")
         if kind.lower() not in variable:
@@ -209,6 +211,7 @@ def protobuf_text(value: JsonView, indent: str = "") -> str:
 
 
 def _scalar_text(name: str, item: Any) -> str:
+    """Format the value of the field `name` in protobuf's text format."""
     if isinstance(item, bool):
         return "true" if item else "false"
     if isinstance(item, (int, float)):

@@ -47,6 +47,7 @@ class ExternalMembers:
     """All external members of one simulation."""
 
     def __init__(self, world: World, count: int) -> None:
+        """Define a cluster of `count` members outside Mesos, each on a new machine."""
         self._world = world
         self._members: dict[str, _Member] = {}
         """The members by name, which is also the name of their machine."""
@@ -85,6 +86,7 @@ class ExternalMembers:
         member = self._members[name]
         data = self._world.hosts[name].disk.read(member.options.data_directory)
         written = isinstance(data, DataDirectory) and not data.empty
+        # Without data, only a member that joins for the first time can start.
         return written or (member.options.initial_cluster_state != "new" and not member.had_data)
 
     def joined(self, name: str) -> bool:
@@ -101,6 +103,7 @@ class ExternalMembers:
             self._start(name)
 
     def _start(self, name: str) -> None:
+        """Start the member's etcd unless it is running or stopped for good."""
         member = self._members[name]
         host = self._world.hosts[name]
         if member.process is not None or member.stopped_permanently:
@@ -138,7 +141,7 @@ class ExternalMembers:
     # The operator's requests to the scheduler
 
     def move_in(self) -> None:
-        """Send `POST /move-in`, and ignore the response."""
+        """Ask the scheduler to move the cluster onto Mesos (`POST /move-in`); ignore the result."""
         self._request_number += 1
         self._world.scheduler.post(MoveInAsked(number=self._request_number))
 
@@ -160,7 +163,10 @@ class ExternalMembers:
         )
 
     def move_out(self) -> None:
-        """Send `POST /move-out` for a new machine, and start its member as the status shows."""
+        """Ask the scheduler to move a member off Mesos to a new machine (`POST /move-out`).
+
+        Then start etcd there, with the command that the scheduler's status shows.
+        """
         self._move_outs += 1
         self._request_number += 1
         name = f"elsewhere-{self._move_outs}"
@@ -170,6 +176,7 @@ class ExternalMembers:
         self._start_when_command_is_shown(name)
 
     def _start_when_command_is_shown(self, name: str) -> None:
+        """Poll until the scheduler's status shows the new member's start command, then run it."""
         options = self._options_from_status(name)
         if options is None:
             self._world.clock.call_after(POLL_SECONDS, self._start_when_command_is_shown, name)

@@ -89,6 +89,7 @@ class Workload:
         world.clock.call_after(pause, self._write)
 
     def _write(self) -> None:
+        """Write a new key, report it to the observer if acknowledged, and schedule the next."""
         world = self._world
         world.clock.call_after(self._mean_interval * (0.5 + world.random.random()), self._write)
         self._refresh_members()
@@ -112,10 +113,14 @@ class Workload:
         return key
 
     def _choose_url(self) -> str:
-        """Return the client URL for the next write, or "" if no member is known."""
+        """Return the client URL for the next write, or "" if no member is known.
+
+        Some writes deliberately go to members that the scheduler no longer announces.
+        """
         world = self._world
         stale_urls = [known for known in self._ever_announced if known not in self._announced]
         if not self._announced:
+            # Clients with a static endpoint list keep trying the members that they once knew.
             listening = [url for url in stale_urls if world.network.listener(*address_of(url))]
             candidates = listening if world.options.static_clients else []
             return self._random.choice(candidates) if candidates else ""
@@ -214,7 +219,10 @@ class Operator:
         self._world.scheduler.post(ResumeAsked(number=self._request_number))
 
     def replace(self, pick: int) -> None:
-        """Send `POST /replace` for the member that `pick` selects, with undo if it is leaving."""
+        """Send `POST /replace` for a member that the random number `pick` selects.
+
+        If that member is already leaving, cancel its replacement instead.
+        """
         model = self._world.scheduler.model
         if model is None or not model.record.members:
             return
@@ -226,7 +234,7 @@ class Operator:
         )
 
     def restart(self, pick: int) -> None:
-        """Send `POST /restart` for the member that `pick` selects."""
+        """Send `POST /restart` for a member that the random number `pick` selects."""
         model = self._world.scheduler.model
         if model is not None and model.record.members:
             member = model.record.members[pick % len(model.record.members)]
@@ -236,17 +244,18 @@ class Operator:
             )
 
     def keep_rolling_out(self) -> None:
-        """Send `POST /rollout` from now on whenever a voter is outdated."""
+        """From now on, request a rolling update whenever a voter's launch config is outdated."""
         if not self._polls_rollouts:
             self._polls_rollouts = True
             self._roll_out_if_outdated()
 
     def undo_rollout(self) -> None:
-        """Send `POST /rollout` with undo."""
+        """Ask the scheduler to undo its rolling update (`POST /rollout`)."""
         self._request_number += 1
         self._world.scheduler.post(RolloutAsked(number=self._request_number, action="undo"))
 
     def _roll_out_if_outdated(self) -> None:
+        """Poll periodically, and request a rolling update if a voter's config is outdated."""
         self._world.clock.call_after(STATUS_POLL_SECONDS, self._roll_out_if_outdated)
         model = self._world.scheduler.model
         if model is not None and model.record.rollout is None and outdated_voters(model):
@@ -279,9 +288,9 @@ class Operator:
         self._world.scheduler.post(e.DefragAsked(number=self._request_number))
 
     def rebuild_when_asked(self) -> None:
-        """Restart the schedulers with -rebuild-record from now on when the status asks for it.
+        """From now on, follow the scheduler's advice when its saved record is lost or outdated.
 
-        If only backups are left, restore one instead.
+        That is usually a restart with -rebuild-record, or a restore if only backups are left.
         """
         if not self._polls_record:
             self._polls_record = True
@@ -289,7 +298,7 @@ class Operator:
             self._follow_restores()
 
     def _recover_record_if_needed(self) -> None:
-        """Poll the status, and take the step that it asks for after a lost or outdated record."""
+        """Poll the scheduler's status, and follow its advice on a lost or outdated record."""
         world = self._world
         codes = self.wait_codes()
         world.clock.call_after(STATUS_POLL_SECONDS, self._recover_record_if_needed)
@@ -310,24 +319,29 @@ class Operator:
         elif Code.FOREIGN_MEMBERS in codes:
             self._remove_forgotten(model)
         elif mode is RunMode.REBUILD and model.phase == "healthy":
+            # The rebuild is done, so later schedulers start without -rebuild-record.
             world.settings = evolve(world.settings, run_mode=RunMode.RUN)
 
     def _give_up_proven_policy(self, model: Model) -> None:
-        """Switch to the timeout reseed policy, or acknowledge that switch once it is made."""
+        """Let the scheduler continue without members whose data it cannot read.
+
+        This takes two calls: the first restarts it with -reseed-policy=timeout instead of "proven",
+        and the second acknowledges that weaker setting.
+        """
         if model.settings.reseed_policy is ReseedPolicy.PROVEN:
             self._world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
         else:
             self.acknowledge_protection()
 
     def acknowledge_protection(self) -> None:
-        """Accept the active scheduler's weaker protections."""
+        """Confirm the scheduler's weaker safety settings, like `acknowledge protection`."""
         self._request_number += 1
         self._world.scheduler.post(
             e.AcknowledgeAsked(number=self._request_number, finding="protection")
         )
 
     def _remove_forgotten(self, model: Model) -> None:
-        """Remove a listed member that does not run, and that the record does not know."""
+        """Remove an etcd member that is neither running nor in the scheduler's record."""
         processes = [process for process in self._world.etcd.processes if process.ready]
         leader = next(
             (process for process in processes if process.raft.leadership is not None), None
@@ -358,18 +372,24 @@ class Operator:
         over_living: bool = False,
         at: Moment | None = None,
     ) -> None:
-        """Send `POST /restore`, and cancel it later if the status says that the data is back."""
+        """Send `POST /restore`, and cancel it later if the lost members' data reappears.
+
+        `older` allows an older backup if the newest is damaged.  `over_living` allows rolling back
+        a running cluster.  `at` is the time or revision to restore to.
+        """
         self._request_number += 1
         request = RestoreAsked(number=self._request_number, source=source, older=older, at=at)
         self._world.scheduler.post(evolve(request, over_living=over_living))
         self._follow_restores()
 
     def _follow_restores(self) -> None:
+        """Start polling, once, to cancel any restore if the lost members' data reappears."""
         if not self._follows_restores:
             self._follows_restores = True
             self._cancel_if_data_is_back()
 
     def _cancel_if_data_is_back(self) -> None:
+        """Poll the scheduler, and cancel its restore if the lost members' data has reappeared."""
         self._world.clock.call_after(STATUS_POLL_SECONDS, self._cancel_if_data_is_back)
         if Code.DATA_IS_BACK in self.wait_codes():
             self._request_number += 1
@@ -387,7 +407,8 @@ class Operator:
             world.scheduler.post(e.DeclareDeadAsked(number=self._request_number, members=names))
 
     def moment(self, pick: int) -> Moment:
-        """Return the revision of an acknowledged write, or a time near it, as `pick` selects."""
+        """Choose a point to restore to: an acknowledged write's revision, or a time near it."""
+        # The random `pick` selects a write, and then its revision (0) or one of 7 time offsets.
         write = chosen(list(self._world.ledger.acknowledged.values()), pick // 8)
         if pick % 8 == 0:
             return Moment(revision=write.revision)
@@ -404,12 +425,15 @@ class Operator:
         return check_and_rebuild(world, world.observer.log.latest_backup_check(at), repository)[0]
 
     def close(self) -> None:
-        """Send `POST /close`."""
+        """Send `POST /close`, which makes the cluster read-only."""
         self._request_number += 1
         self._world.scheduler.post(e.CloseAsked(number=self._request_number))
 
     def reopen(self, attempts: int = 0) -> None:
-        """Send `POST /reopen` whenever the cluster is closed, with force after REOPEN_ATTEMPTS."""
+        """Poll, and send `POST /reopen` whenever `POST /close` has made the cluster read-only.
+
+        Use force after REOPEN_ATTEMPTS attempts.
+        """
         world = self._world
         model = world.scheduler.model
         closed = model is not None and model.record.closure is not None
@@ -442,7 +466,10 @@ class Operator:
         )
 
     def can_restore(self) -> bool:
-        """Return whether the operator restores after a loss, and a compatible backup exists."""
+        """Return whether this operator is set to restore a lost cluster, and has a usable backup.
+
+        A backup from a newer etcd minor version is not usable.
+        """
         own_version = Version(self._world.options.etcd_version).minor
         compatible = [
             backup
@@ -467,10 +494,10 @@ class Operator:
             self.restore(older=self._world.config.restore_older)
 
     def intervene_when_asked(self) -> None:
-        """Poll the status from now on, and take the manual steps that it asks for.
+        """Poll the scheduler's status from now on, and take the manual steps that it asks for.
 
-        These are a reseed, the removal of a corrupt voter, and the release of volumes.  External
-        members that block a reseed are stopped, unless a quorum can form.
+        These are a reseed, the removal of a corrupt voter, and the deletion of former members'
+        data.  Voters outside Mesos that block a reseed are stopped, unless a quorum can form.
         """
         world = self._world
         codes = self.wait_codes()
@@ -488,9 +515,10 @@ class Operator:
             world.outsiders.declare_dead()
 
     def _reseed_from_named_member(self) -> None:
-        """Send `POST /reseed` with a member that the status names.
+        """Send `POST /reseed` with a member that the scheduler's status suggests.
 
-        A newer copy is abandoned only if it is still unreadable after all faults have ended.
+        Another member's newer data is given up only if it is still unreadable after all faults have
+        ended.
         """
         model, now = self._world.scheduler.model, self._world.scheduler.now
         for reason in reasons(model, now) if model is not None else ():
@@ -509,7 +537,7 @@ class Operator:
             self.remove(next(voter for voter in running if voter is not damaged), damaged.member_id)
 
     def _release(self) -> None:
-        """Send `POST /release` with the members that the status names."""
+        """Send `POST /release` to delete former members' data, if the scheduler needs the room."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         for reason in reasons(model, now) if model is not None else ():
             if reason.code is Code.DATA_TAKES_ROOM:
@@ -532,6 +560,7 @@ class Operator:
             self._set_auth_if_needed()
 
     def _set_auth_if_needed(self) -> None:
+        """Poll etcd, and enable or disable auth if any member differs from the wanted state."""
         world = self._world
         world.clock.call_after(ETCDCTL_RETRY_SECONDS, self._set_auth_if_needed)
         ready = [p for p in world.etcd.processes if p.ready]
@@ -595,6 +624,7 @@ class Neighbour:
             self._world.clock.call_after(MESOS_RETRY_SECONDS, self.tear_down)
 
     def _on_event(self, event: Event) -> None:
+        """Handle a Mesos event as the minimal scheduler of another, same-named framework."""
         if isinstance(event, e.Subscribed):
             self._framework_id = event.framework_id
         elif isinstance(event, e.OffersReceived):

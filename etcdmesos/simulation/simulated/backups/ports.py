@@ -147,9 +147,11 @@ class _TargetPort:
         raise NotImplementedError
 
     def _duration(self, minimum: float, maximum: float) -> float:
+        """Draw the simulated seconds that an operation on the backup target takes."""
         return self._storage.random.uniform(minimum, maximum)
 
     def _start_next(self) -> None:
+        """Schedule the first queued command after the simulated time that it takes."""
         reads = isinstance(self._queue[0], self.reads)
         seconds = self._duration(*(_SNAPSHOT_READ_SECONDS if reads else _REQUEST_SECONDS))
         self._clock.call_after(seconds, self._carry_out, 0.0)
@@ -162,8 +164,8 @@ class _TargetPort:
             self._clock.call_after(_POLL_SECONDS, self._carry_out, waited + _POLL_SECONDS)
             return
         command = self._queue[0]
-        # Add the cluster's own old backups only once it has served, or they would block its
-        # bootstrap.
+        # Create the backups that predate the simulation.  If they are this cluster's own, wait
+        # until it has served clients, or they would block its bootstrap.
         if (framework_id := self._process.framework_id()) or self._storage.inherited:
             self._storage.add_initial_files(origin_of(framework_id))
         try:
@@ -178,6 +180,7 @@ class _TargetPort:
         self._clock.call_after(self._duration(*_REQUEST_SECONDS), self._post_result, event)
 
     def _post_result(self, event: Event) -> None:
+        """Post the first queued command's result to the scheduler, and start the next command."""
         if self._closed:
             return
         self._queue.popleft()
@@ -193,6 +196,7 @@ class BackupPort(_TargetPort):
     reads = (VerifyBackup,)
 
     def _execute(self, command: Command) -> Event:
+        """Run the real adapter's code.  After listing the backups, also save their index."""
         event = carry_out(command, self._target, self._repository)
         if isinstance(event, CatalogueRead):
             self._repository.save_index()
@@ -234,9 +238,10 @@ class ChangeLogPort(_TargetPort):
         )
 
     def submit(self, command: Command, /) -> None:
-        """Start `command`.
+        """Start `command`.  Only commands that access the backup target are queued.
 
-        ReadChanges is delayed by up to a probe interval, which keeps long simulations cheap.
+        ReadChanges is delayed by up to a probe interval, which keeps long simulations cheap, unless
+        it restarts the etcd watch.
         """
         if isinstance(command, DiscardChanges):
             self._clock.call_after(0.0, self._process.post, self.following.carry_out(command))
@@ -270,6 +275,7 @@ class ChangeLogPort(_TargetPort):
         self._clock.call_after(seconds, process.post, self.following.carry_out(command))
 
     def _execute(self, command: Command) -> Event:
+        """Pass `command` to the real adapter that follows etcd's writes into the change log."""
         return self.following.carry_out(command)
 
 
@@ -302,9 +308,11 @@ class ChangesPort(_TargetPort):
         return find_changes_at_target(command, self._open_repository(), self._recent())
 
     def _read(self, command: PublishChanges) -> Iterable[Revision]:
+        """Read the change log revisions that `command` published, when an executor fetches them."""
         return published_revisions(command, self._open_repository, self._recent())
 
     def _open_repository(self) -> BackupRepository:
+        """Return the backup repository.  Raises TargetFailed while connections hang or break."""
         if self._storage.stalled or self._storage.cutting:
             raise TargetFailed("the connection was cut")
         return self._repository
@@ -341,6 +349,7 @@ class RestorePort(_TargetPort):
         return self._check(command)
 
     def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
+        """Verify a backup for a restore, and cache the point-in-time snapshot if one was built."""
         self._rebuilt = None
         if self._storage.cutting:
             raise TargetFailed("the connection was cut")
@@ -352,6 +361,7 @@ class RestorePort(_TargetPort):
         return answer
 
     def _publish_snapshot(self, command: PublishSnapshot) -> Event:
+        """Serve the backup, or its point-in-time snapshot, at a temporary URL for an executor."""
         point, snapshot = (
             self._point_in_time_snapshot(command) if command.point.moment else (command.point, None)
         )

@@ -47,7 +47,7 @@ class _Builder:
         self.result: Snapshot | None = None
 
     def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
-        """Move the base backup to the plan's revision, and keep that snapshot in `result`.
+        """Rewind or advance the base backup to the plan's revision, and store that in `result`.
 
         Raises Damaged, LogBroken, NoSuchBackup and TargetFailed.
         """

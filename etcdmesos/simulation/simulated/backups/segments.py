@@ -43,9 +43,10 @@ class Segments:
     _damaged: set[tuple[str, str]] = field(factory=set)
 
     def put(self, folder: str, file: str, content: bytes) -> StoredSegment | None:
-        """Store a file.  Return its segment, or None if it is not a complete segment."""
+        """Store a file.  Return the change log segment in it, or None if it has no complete one."""
         self.remove(folder, file)
         self.files.setdefault(folder, {})[file] = content
+        # A file with the SUSPECT suffix marks the segment of the same name as unusable.
         self._stored.pop((folder, file.removesuffix(SUSPECT)), None)
         segment = _try_decode(file, content)
         if segment is None:
@@ -83,6 +84,7 @@ class Segments:
 
 
 def _try_decode(file: str, content: bytes) -> Segment | None:
+    """Decode a change log segment.  Return None if its name or content is invalid."""
     extent = Extent.from_file_name(file)
     try:
         cluster_id = json.loads(content.partition(b"\n")[0])["cluster_id"]

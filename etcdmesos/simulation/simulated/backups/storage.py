@@ -165,8 +165,8 @@ class Storage:
     def add_initial_files(self, origin: str) -> None:
         """Create, once, the files that predate the simulation.
 
-        These are an operator's file, another framework's backup, and at random some old backups of
-        `origin` and a partial upload.
+        These are an operator's file, another framework's backup, and at random a partial upload and
+        some old backups.  `origin` is the part of their names that identifies the framework.
         """
         if self._has_initial_files:
             return
@@ -174,17 +174,19 @@ class Storage:
         origin = EARLIER_ORIGIN if self.inherited else origin
         self._files["read-me.txt"] = b"the operator's"
         self._add_old_backup(FOREIGN_ORIGIN, 30 * HOUR)
+        # A cluster that is restored from an earlier one (`inherited`) needs at least one.
         for number in range(max(self.random.choice((0, 0, 2, 5)), self.inherited)):
             self._add_old_backup(origin, (6 * number + 1.5) * HOUR)
         if self.random.random() < 0.5:
             self._files[f"{self._old_name(origin, 3 * HOUR)}{SNAPSHOT_SUFFIX}"] = b"half"
 
     def _old_name(self, origin: str, age: float) -> str:
+        """Return the name of a backup that the framework `origin` took `age` seconds ago."""
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self.unix_time - age))
         return make_backup_name(stamp, origin, 0, 1)
 
     def _add_old_backup(self, origin: str, age: float) -> None:
-        """Store an intact backup of `origin` that is `age` seconds old."""
+        """Store an intact backup that the framework `origin` took `age` seconds ago."""
         name = self._old_name(origin, age)
         state = State()
         state.put_ahead(1, f"before-{origin}-{age:g}", 1)
@@ -214,7 +216,7 @@ class Storage:
     # Access for operators, oracles and faults
 
     def intact_backups(self, origin: str = "") -> tuple[Manifest, ...]:
-        """Return the intact committed backups of `origin` ("" for all), oldest first."""
+        """Return the intact backups of the framework `origin` ("" for all), oldest first."""
         matching = [m for m in self.manifests() if origin in ("", origin_in(m.name))]
         return tuple(manifest for manifest in matching if self._intact_upload(manifest))
 
@@ -259,7 +261,10 @@ class Storage:
             raise NotThere("no such file or directory")
 
     def shows_files_to(self, endpoint: str) -> bool:
-        """Return whether a listing shows the files.  Raises TargetFailed if the request fails."""
+        """Return whether a listing shows the files, which an unmounted (`bare`) target does not.
+
+        Raises TargetFailed if the request fails.
+        """
         if not self.network.connected(endpoint, BACKUP_ENDPOINT):
             raise TargetFailed("no connection")
         if self.refusing:
@@ -282,7 +287,7 @@ class Storage:
         return self._files[file]
 
     def put_snapshot(self, file: str, content: bytes) -> None:
-        """Store a snapshot whose upload has completed."""
+        """Store an uploaded snapshot, or only half of it under the `truncating` fault."""
         if self.full:
             raise TargetFailed("refused with 507")
         self._files[file] = content[: len(content) // 2] if self.truncating else content
@@ -294,7 +299,7 @@ class Storage:
             self._files[file] = content[: len(content) // 2]
 
     def put(self, file: str, content: bytes) -> None:
-        """Write a small file."""
+        """Write a small file.  If it is a manifest, tell the watcher that a backup is complete."""
         if self.full:
             raise TargetFailed("refused with 507")
         self._files[file] = content
@@ -345,15 +350,18 @@ class SimulatedTarget:
     endpoint: str
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+        """Return the URL to which an executor PUTs `file`, in a single part."""
         self.storage.check_access(self.endpoint)
         return UploadTarget(
             means=Means.PUT, parts=(f"http://{BACKUP_ENDPOINT}/{file}",), part_bytes=1 << 40
         )
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
+        """Only check access: a single-part upload needs no completion step."""
         self.storage.check_access(self.endpoint)
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
+        """Delete whatever an aborted upload has left of `file`."""
         self.storage.check_access(self.endpoint)
         self.storage.remove(file, abandoned=True)
 
@@ -379,6 +387,7 @@ class SimulatedTarget:
         self.storage.remove(file)
 
     def below(self, folder: str) -> SimulatedSubfolder:
+        """Return a Target for the subfolder `folder`."""
         return SimulatedSubfolder(self.storage, self.endpoint, folder)
 
     def delete_folder(self, folder: str) -> None:
@@ -408,6 +417,7 @@ class SimulatedSubfolder(SimulatedTarget):
         yield iter((content,))
 
     def write(self, file: str, content: bytes) -> None:
+        """Store a change log file, subject to the active faults, and notify the watcher."""
         storage = self.storage
         storage.check_access(self.endpoint)
         if storage.full:

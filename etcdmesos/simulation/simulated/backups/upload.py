@@ -76,7 +76,7 @@ class NoUploadPort:
     carries_out: tuple[type, ...] = (SendBackup, StopBackup)
 
     def submit(self, command: Command, /) -> None:
-        """Fail at once."""
+        """Fail `command` at once, because this simulation has no backup target."""
         self._post(CommandFailed(command=command, reason="this is not simulated"))
 
     def close(self) -> None:
@@ -124,7 +124,7 @@ class UploadPort:
             self._storage.abort_upload(self._current_upload.file, self._current_upload.content)
 
     def _begin(self, upload: _Upload) -> None:
-        """Upload the saved snapshot that the command names, or else ask etcd for its status."""
+        """Upload the snapshot file `command.kept`, or else start taking a snapshot from etcd."""
         command = upload.command
         if command.kept is not None:
             snapshot = self._host.disk.read(f"{self._sandbox}/{command.kept.path}")
@@ -151,6 +151,7 @@ class UploadPort:
         return answered
 
     def _request_snapshot(self, upload: _Upload, health: MemberHealth) -> None:
+        """Ask etcd for a snapshot, provided that its status shows a voter with a leader."""
         if not health.serving_voter:
             self._fail(upload, "etcd is no voter that knows a leader")
             return
@@ -161,6 +162,7 @@ class UploadPort:
         client.snapshot(url, self._or_fail(upload, self._start_transfer))
 
     def _start_transfer(self, upload: _Upload, snapshot: Snapshot) -> None:
+        """Record `snapshot` for the simulation's checks, and start an upload of random duration."""
         upload.content = snapshot.content
         learner = snapshot.member_id in snapshot.state.learners
         self._storage.register_upload(
@@ -213,6 +215,7 @@ class UploadPort:
         return ""
 
     def _finish(self, upload: _Upload) -> None:
+        """Store the snapshot at the backup target, and post BackupSent with a dummy ETag."""
         try:
             self._storage.put_snapshot(upload.file, upload.content)
         except TargetFailed as error:
@@ -253,7 +256,10 @@ def download(
 def download_changes(
     order: ExtendSnapshot, storage: Storage, endpoint: str, raise_if_cancelled: Callable[[], None]
 ) -> Generator[float, None, dict[int, str]]:
-    """Download change log revisions like `download`, and return their keys by revision."""
+    """Download change log revisions, and return the key that each one wrote.
+
+    Yields the seconds that each step takes.
+    """
     published = yield from _transfer(order, storage, endpoint, raise_if_cancelled)
     assert published.revisions is not None
     try:
@@ -268,7 +274,10 @@ def _transfer(
     endpoint: str,
     raise_if_cancelled: Callable[[], None],
 ) -> Generator[float, None, PublishedDownload]:
-    """Yield steps until the download is complete, and return it.  Raises OfflineFailure."""
+    """Simulate a download from a scheduler's temporary URL, and return what the URL serves.
+
+    Yields the seconds that each step takes.  Raises OfflineFailure.
+    """
     deadline = storage.clock.now + command.seconds
     idle = 0.0
     remaining = storage.random.uniform(*_TRANSFER_SECONDS)

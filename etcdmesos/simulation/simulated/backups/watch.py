@@ -28,6 +28,7 @@ _DELIVERY_SECONDS = (0.001, 0.1)
 
 
 def _process_at(world: World, url: str) -> EtcdProcess | None:
+    """Return the running etcd process whose client port is at `url`, or None."""
     # With -tls-optional, a member's port serves both http and https.
     running = (process for process in world.etcd.processes if process.serving_peers)
     return next((p for p in running if address_of(p.options.client_url) == address_of(url)), None)
@@ -55,7 +56,10 @@ class Watch:
         take: Callable[[Sequence[Revision]], None],
         _ttls: object,
     ) -> None:
-        """Watch from the revision after `after`.  TTLs are ignored: no key has a lease here."""
+        """Watch etcd from the revision after `after`, and pass new revisions to `take`.
+
+        TTLs are ignored: no key has a lease here.
+        """
         self._world = world
         self._clock = clock
         self._endpoint = endpoint
@@ -93,7 +97,8 @@ class Watch:
             assert self._end_error is not None
             self._world.observer.log.note_disturbance()
             raise self._end_error
-        self.applied(process)  # it may have received the leader's snapshot
+        # A snapshot from the leader adds revisions without notifying this watch, so check for them.
+        self.applied(process)
         state = process.raft.state
         return state.revision, Users(state.users_revision, state.users)
 
@@ -146,6 +151,7 @@ class Watch:
             return
         written = state.written_after(self._sent_revision)
         self._sent_revision = max(self._sent_revision, state.revision)
+        # Tell the simulation's checks that these revisions come from a corrupt member.
         if state.lacks_writes:
             self._world.observer.log.misread.update(written.items())
         self._world.observer.log.on_delivered(written.values())

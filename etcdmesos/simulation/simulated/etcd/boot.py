@@ -69,6 +69,7 @@ class Boot:
     # Starting with data
 
     def _restart_with_data(self, directory: DataDirectory) -> None:
+        """Start raft from existing data, after applying `--force-new-cluster` if it is set."""
         process = self._process
         if process.options.force_new_cluster:
             if directory.member_id not in directory.state().voters:
@@ -78,6 +79,7 @@ class Boot:
         self._start_raft(directory)
 
     def _start_raft(self, directory: DataDirectory, known_members: tuple[Member, ...] = ()) -> None:
+        """Lock the data directory and run raft on it.  `known_members` are peers to dial."""
         process, options = self._process, self._process.options
         pre_vote = options.pre_vote
         if pre_vote is None:
@@ -203,6 +205,7 @@ class Boot:
         self._start_raft(self._replace_directory(directory, new), existing)
 
     def _replace_directory(self, old: DataDirectory, new: DataDirectory) -> DataDirectory:
+        """Write `new` to the data directory's path in place of the empty `old`, and return it."""
         disk, path = self._process.host.disk, self._process.options.data_directory
         if disk.read(path) is old:
             disk.delete(path)

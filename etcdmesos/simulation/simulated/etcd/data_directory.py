@@ -84,7 +84,7 @@ class DataDirectory:
         return frozenset(self._replay(self.log.last_index).keys)
 
     def commit_up_to(self, last: int) -> None:
-        """Mark the log's tail as committed, without its membership changes."""
+        """Commit the log up to `last`, turning uncommitted membership changes into no-ops."""
         log, commit = self.log, self.hard_state.commit
         for index in range(max(commit, log.base_index) + 1, last + 1):
             if (entry := log.entry(index)).kind in CONFIGURATION_KINDS:
@@ -92,7 +92,10 @@ class DataDirectory:
         self.hard_state = evolve(self.hard_state, commit=max(commit, last))
 
     def first_members(self) -> tuple[Member, ...]:
-        """Return the member list early in a replay, after the log's leading adds of voters."""
+        """Return the incomplete member list that etcd serves early in a replay of its log.
+
+        Only the entries that add voters at the start of the log are applied by then.
+        """
         log = self.log
         last = log.base_index
         while last < self.hard_state.commit and log.entry(last + 1).kind is Kind.ADD:
@@ -198,7 +201,7 @@ def restore(
     """Return a data directory for the member `name` of a new cluster, like `snapshot restore`.
 
     Raises OfflineFailure where the tool fails.  `Disk.write` checks that the target path is free.
-    `raised_index` is the raft index that the executor then gives the directory.
+    A nonzero `raised_index` replaces the initial raft index, as the executor does after a restore.
     """
     if bump_revision and not version.bumps_revisions:
         raise OfflineFailure("unknown flag: --bump-revision")
@@ -296,17 +299,20 @@ class WalWriter:
             self._start_fsync()
 
     def _start_fsync(self) -> None:
+        """Start one fsync for all waiting saves."""
         process = self._process
         callbacks, self._waiting = self._waiting, []
         self._current_write = self._take_unsaved_changes()
         self._fsync_started_at = process.clock.now
         disk = process.host.disk
         seconds = disk.fsync_seconds()
+        # etcd sends no raft messages during an fsync, which peers notice if it is this slow.
         if seconds + disk.delay > process.options.timing.election / 2 and not process.silent:
             process.set_silent(True)
         disk.sync(seconds, self._on_fsync_done, self._current_write, callbacks)
 
     def _take_unsaved_changes(self) -> _Write:
+        """Return the log changes and hard state for the next fsync, and reset the dirty marks."""
         raft = self._process.raft
         log = raft.log
         first = log.changed_from

@@ -115,9 +115,10 @@ class Leadership:
         )
 
     def _send_snapshot(self, peer: int, progress: Progress, epoch: int) -> None:
-        """Send a peer the whole applied state, which may be newer than raft's own snapshot.
+        """Send a peer the whole applied state, unless its link or the leadership has changed.
 
-        It may even include the peer's own publish entry, which the peer then never sees applied.
+        That state may be newer than raft's own snapshot.  It may even include the entry that
+        publishes the peer's name, which the peer then never sees applied.
         """
         raft, state = self._raft, self._raft.state
         if not self._ended and progress.epoch == epoch and self.progress.get(peer) is progress:

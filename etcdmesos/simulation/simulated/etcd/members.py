@@ -153,7 +153,10 @@ def quorum(voters: int) -> int:
 
 
 def may_add_voter(members: Iterable[Member]) -> bool:
-    """Return whether the started voters are still a quorum after adding an unstarted one."""
+    """Return whether the started voters are still a quorum after adding an unstarted one.
+
+    As in etcd, a cluster of one may always grow.
+    """
     voters = [member for member in members if not member.learner]
     started = sum(member.started for member in voters)
     return (started == 1 and len(voters) == 1) or started >= quorum(len(voters) + 1)

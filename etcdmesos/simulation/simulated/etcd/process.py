@@ -153,6 +153,7 @@ class EtcdProcess:
         self.after(0.0, self._shut_down_gracefully)
 
     def _shut_down_gracefully(self) -> None:
+        """Exit on SIGTERM.  A leader first starts a leadership transfer, and waits briefly."""
         raft = self._raft
         transferee = self._choose_transferee()
         if raft is None or raft.leadership is None or not transferee:
@@ -208,6 +209,7 @@ class EtcdProcess:
         self.world.report_event(self, f"has lost {key}")
 
     def _corrupt_backend(self, flip: Flip) -> None:
+        """Apply the corruption `flip` to the live state, and to the snapshots that replays use."""
         assert self.directory is not None
         self.raft.state.corrupt(flip)
         for log in (self.raft.log, self.directory.log):
@@ -317,6 +319,7 @@ class EtcdProcess:
         return not link.process.silent or 0.0 < link.process.host.disk.delay <= self.host.disk.delay
 
     def link_epoch(self, peer_id: int) -> int:
+        """Return a number that grows each time the peer reconnects, or 0 if its link is down."""
         link = self.links.link(peer_id)
         return link.epoch if link is not None else 0
 

@@ -96,6 +96,7 @@ class Raft:
             self.leadership.stop_quorum_timer()
 
     def _receives_heartbeats(self) -> bool:
+        """Return whether this is a follower whose leader still leads this term and is heard."""
         if self.role is not Role.FOLLOWER or not self.leader:
             return False
         leader = self.runtime.peer(self.leader)
@@ -290,6 +291,7 @@ class Raft:
         if not self._follow(sender, term):
             return
         log = self.log
+        # These entries start in the compacted part of the log, which is committed.
         if previous < self.commit and log.term_at(previous) is None:
             self._acknowledge(sender, self.commit)
         elif log.term_at(previous) != previous_term:
@@ -318,7 +320,7 @@ class Raft:
             self.commit_to(commit)
 
     def _follow(self, leader: int, term: int) -> bool:
-        """Follow the sender of a leader's message.  Return False if its term is stale."""
+        """Become a follower of `leader`, which sent a message.  Return False if `term` is stale."""
         if term < self.term:
             # CheckQuorum: send the stale leader our term, or this member could never rejoin.
             self.runtime.send(leader, Raft.on_append_reply, self.term, False, 0)

@@ -143,7 +143,10 @@ class Links:
         return other.options.peer_url in self.addresses.get(other.member_id, ())
 
     def update(self, reachable: dict[int, EtcdProcess], next_epoch: int) -> None:
-        """Add and drop links so that they match `reachable`.  New links get `next_epoch`."""
+        """Add and drop peer links to match `reachable`.
+
+        New links get the number `next_epoch`, by which raft detects a reconnect.
+        """
         now = self._process.clock.now
         for peer_id in tuple(self._links):
             if reachable.get(peer_id) is not self._links[peer_id].process:

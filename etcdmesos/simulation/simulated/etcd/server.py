@@ -113,6 +113,7 @@ class Server:
         self._process.run_or_defer(self._accept, (request, exchange))
 
     def _accept(self, request: Request, exchange: Exchange) -> None:
+        """Serve a client's request, or queue it until this member is ready."""
         # A client that hung up while the process was paused may be served nevertheless.
         if not exchange.open and self._process.random.random() < 0.5:
             self._open_exchanges.pop(exchange, None)
@@ -142,7 +143,11 @@ class Server:
         self._handlers[request.call](exchange, *request.arguments)
 
     def _learner_serves(self, request: Request) -> bool:
-        """Return whether a learner serves `request`.  A get must be serializable."""
+        """Return whether a learner serves `request`.
+
+        It serves status (with or without a login), serializable gets, and in some versions
+        snapshots.
+        """
         if request.call == "snapshot":
             return self._process.world.version_of(self._process).learner_gives_snapshots
         is_status = request.call in ("status", "told_health")
@@ -160,6 +165,7 @@ class Server:
         return request.call in _OPEN_CALLS_IN_OLD_VERSIONS and not needs_login
 
     def _deny_access(self, request: Request, exchange: Exchange) -> None:
+        """Reject a request that lacks a login.  A get's second argument means "serializable"."""
         if request.call == "get" and not request.arguments[1]:
             # A linearizable read checks the user only after it has its read index.
             self.linearizable_read(exchange, lambda: members.NO_USER)
@@ -223,6 +229,7 @@ class Server:
     def on_applied(self, entry: Entry, result: Any) -> None:
         """Answer the proposal and the reads that were waiting for `entry` to be applied."""
         disk = self._process.host.disk
+        # On a very slow disk, the database's commit blocks Status until its fsync is done.
         if entry.kind is Kind.PUT and disk.delay >= _STATUS_SECONDS and not self._committing:
             self._committing = True
             disk.sync(0.0, setattr, self, "_committing", False)
@@ -260,7 +267,7 @@ class Server:
             self._reads_awaiting_apply.append((index, finish_read))
 
     def check_leader_change(self) -> None:
-        """Check whether raft has a new leader, and if so deal with the waiting requests."""
+        """If raft has a new leader, fail the pending reads and retry the blocked proposals."""
         leader = self._process.raft.leader
         if leader == self._leader:
             return
@@ -286,6 +293,7 @@ class Server:
     # Calls
 
     def _status(self, exchange: Exchange) -> None:
+        """Handle Status.  It is delayed while a slow disk blocks the database's commit."""
         if self._committing:
             self._process.after(_STATUS_SECONDS, self._late_status, exchange)
         else:
@@ -304,6 +312,7 @@ class Server:
         return self._process
 
     def _status_without_login(self, exchange: Exchange) -> None:
+        """Answer with the status that etcd's HTTP pages show, which omit alarms and errors."""
         self.answer(exchange, evolve(self._health(), alarms=(), errors=()))
 
     def _health(self) -> MemberHealth:
@@ -332,6 +341,7 @@ class Server:
         self.linearizable_read(exchange, lambda: members.HEALTH_CHECK_FAILED if alarms else None)
 
     def _put(self, exchange: Exchange, key: str, size: int) -> None:
+        """Handle Put.  A write that exceeds the quota fails and raises the NOSPACE alarm."""
         state = self._process.raft.state
         if state.db_size + size > self._process.options.quota_bytes:
             alarm = ("activate", self._process.member_id, NOSPACE)
@@ -353,6 +363,7 @@ class Server:
         return self._process.raft.state.keys.get(key, 0)
 
     def _revoke_unknown_lease(self, exchange: Exchange) -> None:
+        """Handle a no-op LeaseRevoke, which clients send to prove that a quorum can commit."""
         self.propose_and_answer(exchange, Kind.REVOKE, None)
 
     def _list_members(self, exchange: Exchange, linearizable: bool) -> None:
@@ -377,6 +388,7 @@ class Server:
         process.after(seconds, self.answer, exchange, snapshot)
 
     def _hash(self, exchange: Exchange, revision: int) -> None:
+        """Handle HashKV up to `revision` (0 for the newest)."""
         state = self._process.raft.state
         revision = revision or state.revision
         if revision > state.revision:
@@ -418,13 +430,14 @@ class Server:
         self.propose_and_answer(exchange, Kind.ALARM, ("list", 0, ""))
 
     def _arm(self, exchange: Exchange, member: int, alarm: str) -> None:
+        """Handle a request to activate `alarm` for `member`."""
         self.propose_and_answer(exchange, Kind.ALARM, ("activate", member, alarm))
 
     def _disarm(self, exchange: Exchange, member: int, alarm: str) -> None:
         self.propose_and_answer(exchange, Kind.ALARM, ("deactivate", member, alarm))
 
     def raise_alarm(self, alarm: str, named: int | None = None) -> None:
-        """Propose an alarm, as etcd's own checks would.  By default it names this member."""
+        """Propose an alarm for the member `named` (default: this one), as etcd's checks would."""
         data = ("activate", self._process.member_id if named is None else named, alarm)
         deadline = self._process.clock.now + REQUEST_SECONDS
         self.propose(Kind.ALARM, data, request=0, deadline=deadline)

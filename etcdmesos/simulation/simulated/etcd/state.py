@@ -118,7 +118,7 @@ class State:
         return moved
 
     def corrupt(self, flip: Flip) -> None:
-        """Record a corruption.  A lost write, which must be the last one, is undone."""
+        """Record the corruption `flip`.  If it is the loss of the last write, undo that write."""
         self.flips |= {flip}
         if flip.lost and flip.key in self.keys:
             self.revision = self.keys.pop(flip.key) - 1
@@ -129,7 +129,7 @@ class State:
         return any(flip.lost for flip in self.flips)
 
     def damage(self, cluster_id: int) -> frozenset[Flip]:
-        """Return the corruptions that happened in this cluster and not before its reseed."""
+        """Return the corruptions that arose in `cluster_id`, omitting those inherited by reseed."""
         return frozenset(flip for flip in self.flips if flip.cluster_id == cluster_id)
 
     def apply(self, index: int, entry: Entry) -> Any:
@@ -209,7 +209,8 @@ class State:
         return tuple(self.alarms)
 
     def _publish(self, member: int, name: str, client_urls: tuple[str, ...]) -> None:
-        # A removed member may have proposed it while it was still on the list.
+        """Store the name and client URLs that a member announces when it starts."""
+        # The member may have been removed since it proposed this entry.
         if member in self.members:
             self.members[member] = self.members[member].published(name, client_urls)
 

@@ -150,7 +150,10 @@ class EtcdWorld:
                 process.raft.update_timers()
 
     def check(self) -> None:
-        """Raise ImpossibleWorld if this world could not exist."""
+        """Check the simulation's own consistency: hosts, data directories, ports, raft indexes.
+
+        Raises ImpossibleWorld.
+        """
         directories: dict[int, EtcdProcess] = {}
         ports: dict[tuple[str, int], EtcdProcess] = {}
         for process in self.processes:
@@ -206,7 +209,10 @@ class EtcdClient:
     """Whether the client has a certificate that the peer URLs accept."""
 
     def status(self, url: str, done: Done[MemberHealth]) -> None:
-        """Get the member's status, which needs no quorum.  Use its HTTP pages if denied."""
+        """Get the member's status, which needs no quorum.
+
+        If access is denied, read its login-free HTTP pages instead (the "told_health" call).
+        """
         on_result = self._with_access_fallback(
             done, lambda _: self._call(url, Request("told_health"), done)
         )
@@ -221,7 +227,10 @@ class EtcdClient:
         self._call(url, Request("get", (key, serializable)), done)
 
     def prove_progress(self, url: str, done: Done[None]) -> None:
-        """Have a quorum commit the revocation of a lease that never existed."""
+        """Prove that a quorum can commit, by revoking a lease that never existed.
+
+        If access is denied, ask /health instead.
+        """
 
         on_result = self._with_access_fallback(
             done, lambda _: self._call(url, Request("healthy"), done)
@@ -236,7 +245,10 @@ class EtcdClient:
         self._send(url, Request("progress"), on_response)
 
     def list_members(self, url: str, done: Done[MemberList], *, linearizable: bool = True) -> None:
-        """Get the member list, sorted by ID.  etcd 3.4 always returns its local list."""
+        """Get the member list, sorted by ID.  etcd 3.4 always returns its local list.
+
+        If access is denied, read the list from the peer URL instead (the "told_list" call).
+        """
 
         def parse(answer: tuple[int, tuple[Member, ...]]) -> MemberList:
             cluster_id, members = answer

@@ -83,10 +83,12 @@ class _SandboxStore:
         done(stored.record if isinstance(stored, _RecordOnDisk) else None)
 
     def save(self, record: ExecutorRecord, done: Callable[[StoreError | None], None], /) -> None:
+        """Save the executor's record, which takes as long as two fsyncs."""
         seconds = self._disk.fsync_seconds() + self._disk.fsync_seconds()
         self._disk.sync(seconds, self._saved, record, done)
 
     def _saved(self, record: ExecutorRecord, done: Callable[[StoreError | None], None]) -> None:
+        """Finish a save.  On a full disk the file can be overwritten, but not created."""
         if self._etcd.out_of_space(self._host) and self._disk.read(self._path) is None:
             done(StoreUnavailable(NO_SPACE))
             return
@@ -140,7 +142,10 @@ class _EtcdPort:
         return f"{self._container.sandbox}/{data_directory}"
 
     def _prepare(self, command: Prepare) -> None:
-        """Check the ports and the data directory, and move an earlier task's data into it."""
+        """Check the ports and the data directory before etcd starts, and post the result.
+
+        If `command.own_data` is set, move the data of the member's earlier task into place.
+        """
         if self._closed:
             return
         disk = self._host.disk
@@ -215,6 +220,7 @@ class _EtcdPort:
             )
 
     def _signal(self, command: SignalEtcd) -> None:
+        """Signal etcd, unless the command is meant for a run of etcd that has already exited."""
         process = self.process if self._run == command.run else None
         if process is None:
             self._post(CommandFailed(command=command, reason="that etcd has ended"))
@@ -232,7 +238,7 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
 
     A real task that takes data over leaves a note of the new location.  Searching the whole disk
     stands in for following those notes, which never lead to an unrelated framework.  A regular data
-    directory is preferred, and then the one that was set aside last.
+    directory is preferred, and then the one that a reseed last moved to `aside/`.
     """
     frameworks = "", _framework_in(own.sandbox), _framework_in(own.new_sandbox)
     name = data_directory.removeprefix("data/")
@@ -302,6 +308,7 @@ class _ProbePort:
             self._post(MemberProbed(run=command.run, health=answer))
 
     def _ask_peers(self, command: AskPeers) -> None:
+        """Fail `command` if some peers are reachable and none of them lists the member."""
         peers = (self._etcd.at_peer_url(url) for url in command.peer_urls)
         lists = [
             [hexadecimal(member.id) for member in peer.local_members()]
@@ -371,9 +378,11 @@ class ExecutorHost:
             self._clean_up(_SIGKILL)
 
     def _exited(self, status: int, _reason: str) -> None:
+        """Clean up after the executor's own exit, encoding `status` as a wait status."""
         self._clean_up(status << 8)
 
     def _clean_up(self, wait_status: int) -> None:
+        """Unregister the exited executor, keep or delete its sandbox, and tell the agent."""
         self.container.host.processes.remove(self)
         self._hosts.running.remove(self)
         if self._hosts.keeps_sandboxes:
@@ -383,6 +392,7 @@ class ExecutorHost:
         self.container.ended(wait_status)
 
     def _stepped(self, event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> None:
+        """Report a step of the executor's state machine to the `on_step` observer, if any."""
         if self._hosts.on_step is not None:
             self._hosts.on_step(self, event, before, step)
 

@@ -225,6 +225,7 @@ class ReseedPort:
         )
 
     def _move(self, source: str, target: str) -> None:
+        """Rename a data directory in the sandbox, and tell the watcher unless it is empty."""
         self._host.disk.rename(self._path(source), self._path(target))
         directory = self._host.disk.read(self._path(target))
         empty = isinstance(directory, DataDirectory) and directory.empty
@@ -232,7 +233,7 @@ class ReseedPort:
             self._watcher.on_data_moved(self._host, self._path(source), self._path(target))
 
     def _read_copy(self, command: ReadCopy) -> None:
-        """Post the cluster ID, revision and members in the data directory's backend, if any."""
+        """Read the member's copy of the cluster's data; post its cluster ID, revision, members."""
         data = self._host.disk.read(self._path(command.data_directory))
         if not isinstance(data, DataDirectory) or data.empty or data.damaged:
             self.post(CopyRead())
@@ -246,6 +247,7 @@ class ReseedPort:
         self.post(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
+        """Read where the member's raft log ends, and post it.  Yields the seconds this takes."""
         yield self._draw_duration(_READ_SECONDS)
         data = self._data_directory(command.data_directory)
         if data.damaged or data.empty:
@@ -283,6 +285,7 @@ class ReseedPort:
         self.post(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _fetch(self, command: FetchSnapshot) -> Iterator[float]:
+        """Download a backup's snapshot into the sandbox.  Yields the seconds of each step."""
         yield self._draw_duration(_READ_SECONDS)
         assert self._storage is not None, "this world has no backup target"
         snapshot = yield from download(
@@ -293,23 +296,23 @@ class ReseedPort:
         self.post(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _extend(self, command: WriteExtended) -> Iterator[float]:
-        """Download change log revisions, and save the member's snapshot extended by them."""
+        """Download later writes from the change log, and save the member's snapshot with them."""
         yield self._draw_duration(_READ_SECONDS)
         assert self._storage is not None, "this world has no change log to fetch"
-        order = command.order
+        request = command.order
         written = yield from download_changes(
-            order, self._storage, self._host.name, self._raise_if_cancelled
+            request, self._storage, self._host.name, self._raise_if_cancelled
         )
         snapshot = self._host.disk.read(self._path(command.snapshot.path))
         if not isinstance(snapshot, Snapshot):
             raise OfflineFailure(f"{command.snapshot.path} cannot be read")
         committed = command.snapshot.committed_revision
-        if list(written) != list(range(committed + 1, order.revision + 1)):
-            raise OfflineFailure(f"the change log broke off before revision {order.revision}")
+        if list(written) != list(range(committed + 1, request.revision + 1)):
+            raise OfflineFailure(f"the change log broke off before revision {request.revision}")
         state = snapshot.state
         if any(state.keys.get(key) != revision for revision, key in written.items()):
             # The change log overrides the snapshot's writes above its committed revision.
-            state = state.at_revision(committed, {}).at_revision(order.revision, written)
+            state = state.at_revision(committed, {}).at_revision(request.revision, written)
         extended = evolve(snapshot, state=state)
         saved = self.write_snapshot(command.path, extended, command.snapshot.applied_index)
         self.post(SnapshotExtended(snapshot=saved))
@@ -324,7 +327,7 @@ class ReseedPort:
         if disk.full:
             raise OfflineFailure("no space left on device")
         if disk.read(self._path(command.data_directory)) is None:
-            # A member that was never started has an empty one.
+            # A member that was never started has an empty data directory.
             disk.write(self._path(command.data_directory), DataDirectory())
         if disk.read(self._path(command.aside)) is not None:
             raise OfflineFailure(f"{command.aside} exists already")
@@ -350,7 +353,7 @@ class ReseedPort:
         self.post(SeedRestored(generation=command.generation))
 
     def _put_back(self, command: PutBack) -> Iterator[float]:
-        """Undo a seed: move its data away, and move the data that was set aside back."""
+        """Undo a restore: move the restored data away, and move the member's old data back."""
         yield self._draw_duration(_RENAME_SECONDS)
         disk = self._host.disk
         if disk.read(self._path(command.aside)) is not None:
@@ -361,6 +364,7 @@ class ReseedPort:
         self.post(CommandDone(command=command))
 
     def _remove_kept(self, command: RemoveKept) -> Iterator[float]:
+        """Delete the files that were kept from a reseed.  Yields the seconds this takes."""
         yield self._draw_duration(_RENAME_SECONDS)
         self._remove(command.paths)
         self.post(CommandDone(command=command))
@@ -382,7 +386,7 @@ class _SnapshotSave:
         self._snapshot: Snapshot | None = None
 
     def begin(self) -> None:
-        """Ask for the first Status."""
+        """Get etcd's status before the snapshot, to compare it with the status afterwards."""
         self._port.client.status(self._command.client_url, self._or_fail(self._on_first_status))
 
     def _or_fail(self, on_success: Callable[[Any], None]) -> Callable[[Any], None]:
@@ -397,6 +401,7 @@ class _SnapshotSave:
         return answered
 
     def _on_first_status(self, health: MemberHealth) -> None:
+        """Remember etcd's status from before the snapshot, and request the snapshot."""
         self._first_status = health
         url = self._command.client_url
         user = bool(self._command.user_token)
@@ -409,6 +414,7 @@ class _SnapshotSave:
         self._port.client.status(self._command.client_url, self._or_fail(self._on_second_status))
 
     def _on_second_status(self, health: MemberHealth) -> None:
+        """Save the snapshot, unless etcd applied more entries while it was being taken."""
         before = self._first_status
         command = self._command
         assert before is not None

@@ -156,7 +156,11 @@ class Agent(agent.Agent):
             super().kill()
 
     def send_to_master(self, message: object) -> None:
-        """Send a message to the master.  If there is none, note a lost ExitedExecutor."""
+        """Send a message to the master.
+
+        Without a master it is lost; remember if it reported an executor's exit, whose resources the
+        master may then withhold.
+        """
         self._disk.has_unreported_exit |= self.master is None and isinstance(
             message, ExitedExecutor
         )
@@ -177,6 +181,7 @@ class Agent(agent.Agent):
         prefix = f"{sandbox}/"
         inside = (path.removeprefix(prefix) for path in disk.paths if path.startswith(prefix))
         names = {"stderr", "stdout", *(path.partition("/")[0] for path in inside)}
+        # A task that takes over this sandbox's data leaves a file with the new location.
         if any(path.startswith(prefix) for path in disk.taken_over):
             names.add(MOVED_FILE)
         return tuple(sorted(names))
@@ -252,15 +257,18 @@ class _Machine:
         return ""
 
     def fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
+        """Simulate fetching the executor's URIs, which takes a random time."""
         seconds = self._random.uniform(*self._options.fetch_seconds)
         self._daemon.dispatch_after(seconds, self._finish_fetch, executor, done)
 
     def _finish_fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
+        """Report the fetch as successful, unless an injected launch failure is pending."""
         fails = executor.phase == "registering" and self._disk.launches_to_fail > 0
         self._disk.launches_to_fail -= fails
         done(not fails)
 
     def start(self, executor: Executor) -> bool:
+        """Start the executor in a simulated container.  This always succeeds."""
         disk = self._disk
         options = self._options
         volumes = [
@@ -308,11 +316,12 @@ class _Machine:
         """Do nothing: an executor has at most one volume, which comes with its first task."""
 
     def delete_volume(self, kind: str) -> None:
+        """Delete the files of the persistent volume whose resource key is `kind`."""
         self._disk.delete(self._disk.host, _volume_folder(kind))
 
 
 def _volume_folder(kind: str) -> str:
-    """Return a persistent volume's folder on its agent, or "" for any other resource."""
+    """Return the folder of the volume whose resource key is `kind`, or "" if it is no volume."""
     if not volume_of(kind):
         return ""
     assert isinstance(kind, TaggedKind)

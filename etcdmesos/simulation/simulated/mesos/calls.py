@@ -97,6 +97,7 @@ _BODILESS_CALL_TYPES: dict[type[Command], str] = {
 
 
 def _call(kind: str, body: Json) -> Json:
+    """Build a Mesos v1 scheduler call of the type `kind`, such as "DECLINE"."""
     return {"type": kind, kind.lower(): body}
 
 
@@ -118,10 +119,12 @@ def _ids(values: Iterable[str]) -> list[Json]:
 
 
 def _task(task_id: str, agent_id: str) -> Json:
+    """Return the fields that identify a task in a v1 API call."""
     return {"task_id": {"value": task_id}, "agent_id": {"value": agent_id}}
 
 
 def _executor(executor_id: str, agent_id: str) -> Json:
+    """Return the fields that identify an executor in a v1 API call."""
     return {"executor_id": {"value": executor_id}, "agent_id": {"value": agent_id}}
 
 

@@ -62,6 +62,7 @@ class ExecutorPort:
             self._submit_message(command)
 
     def _submit_message(self, command: SendMessage) -> None:
+        """Send a framework message to the scheduler, and post whether the agent accepted it."""
         if self._subscription is None or not self._subscription.up:
             self._post(CommandFailed(command=command, reason="not subscribed"))
             return
@@ -134,6 +135,7 @@ def _call_agent(container: Container, call: ExecutorCall, done: Any) -> None:
 
 
 def _call_body(container: Container, kind: str, body: Json) -> Json:
+    """Build a Mesos v1 executor call of the type `kind`, such as "UPDATE"."""
     framework_id, executor_id = {"value": container.framework_id}, {"value": container.executor_id}
     ids = {"framework_id": framework_id, "executor_id": executor_id}
     return {**ids, "type": kind, kind.lower(): body}
@@ -167,6 +169,7 @@ class _Subscription:
         self.up = False
 
     def start(self, command: Subscribe) -> None:
+        """Send SUBSCRIBE to the agent, with the unacknowledged tasks and updates."""
         updates = [{"status": _task_status(self._container, update)} for update in command.updates]
         tasks = [{"task_id": {"value": task_id}} for task_id in command.tasks]
         unacknowledged = {"unacknowledged_updates": updates, "unacknowledged_tasks": tasks}

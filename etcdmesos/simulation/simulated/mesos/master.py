@@ -134,7 +134,7 @@ class Master(master.Master):
     # Life cycle
 
     def start(self, recovery: float = 0.0) -> None:
-        """Listen, and begin to offer."""
+        """Listen and start making offers.  After a failover, recover for `recovery` seconds."""
         self._network.listen(*MASTER, self)
         super().start(recovery)
 
@@ -159,6 +159,7 @@ class Master(master.Master):
         self.dispatch(self._handle_request, request, exchange)
 
     def _handle_request(self, request: Any, exchange: Exchange) -> None:
+        """Serve /state, SUBSCRIBE or another scheduler call.  A reply of None means accepted."""
         if isinstance(request, ReadState):
             exchange.reply(self.state(request.framework_name))
         elif self.recovering:
@@ -285,6 +286,7 @@ class _SubscribeResponse(ChannelStream):
         self._header_delivery = (on_stream_id, stream_id)
 
     def send(self, message: Json) -> None:
+        """Send an event to the scheduler.  The Mesos-Stream-Id header goes before SUBSCRIBED."""
         if message["type"] == "SUBSCRIBED":
             self._end.send(*self._header_delivery)
         if message["type"] == "HEARTBEAT" and self._end.timed_out:

@@ -168,7 +168,7 @@ class Subscription:
             self._deadline.cancel()
         if self._channel is not None:
             self._channel.client.close()
-        # For a refused attempt, FrameworkRefused has already reported the end.
+        # If the master refused the SUBSCRIBE, FrameworkRefused has already reported the end.
         if self._established or not self._refused:
             self._post(Disconnected(reason=reason))
 
@@ -338,7 +338,7 @@ class SchedulerPort:
             self._post(CommandFailed(command=command, reason=reason))
 
     def _read_last_words(self, command: ReadLastWords) -> None:
-        """Post an empty text, because simulated executors write no output."""
+        """Answer a request for an exited executor's stderr, which is empty in the simulation."""
         if not self._closed:
             self._post(LastWordsRead(member=command.member, status=command.status, text=""))
 
@@ -368,6 +368,7 @@ class SchedulerPort:
             self._post(event)
 
     def _read_schedule(self, command: ReadMaintenance) -> None:
+        """Post the master's maintenance schedule, or a failure if the master does not respond."""
         master = self._network.listener(*MASTER)
         if self._closed:
             return

@@ -89,7 +89,10 @@ class SimulatedMesos:
     def scheduler_port(
         self, party: str, post: Post[Event], info: FrameworkInfo | None = None
     ) -> SchedulerPort:
-        """Return a CommandPort for a scheduler process.  Close it when the process exits."""
+        """Return the Mesos port of a scheduler at the network endpoint `party`.
+
+        Close it when the process exits.
+        """
         return SchedulerPort(self.channels, party, post, info or FrameworkInfo())
 
     # Inspection
@@ -230,7 +233,7 @@ class SimulatedMesos:
     # Agents
 
     def start_agent(self, agent: str) -> None:
-        """Start the daemon, if it does not run and its host has power."""
+        """Start the agent process, if it is not running and its host has power."""
         disk = self.disks[agent]
         if disk.daemon is None and disk.host.up:
             Agent(self.channels, disk, self._random, self.options, self._factory).start()

@@ -39,13 +39,17 @@ class Application:
         world.clock.call_after(WRITE_INTERVAL, self._write)
 
     def is_waiting(self) -> bool:
-        """Return whether the proxy has to serve a cluster, but has not since the faults stopped."""
+        """Return whether the proxy should be serving, but no write has succeeded through it yet.
+
+        Only writes to the expected cluster since the end of the faults count.
+        """
         cluster = self._expected_cluster()
         served = self.last_served
         recent = served is not None and served.now >= self._world.healed_at
         return bool(cluster) and not (served and recent and served.cluster == cluster)
 
     def _write(self) -> None:
+        """Write a key through the proxy, report a success to the checks, and schedule the next."""
         world = self._world
         world.clock.call_after(WRITE_INTERVAL, self._write)
         self._report_wait()
@@ -68,7 +72,7 @@ class Application:
         self._client.put(member.options.client_url, key, answered)
 
     def _report_wait(self) -> None:
-        """Report to the oracles how long the proxy has failed to serve the expected cluster."""
+        """Tell the simulation's checks how long the proxy has not served the expected cluster."""
         now = self._world.clock.now
         model = self._proxy.model
         cluster = self._expected_cluster()
@@ -82,7 +86,10 @@ class Application:
             )
 
     def _expected_cluster(self) -> str:
-        """Return the ID of the cluster that the proxy has to serve now, or "" if there is none."""
+        """Return the ID of the cluster that the proxy has to serve now, or "" if there is none.
+
+        The cluster must be able to commit, and the proxy must be able to find and reach it.
+        """
         world = self._world
         clients = world.observer.clients
         cluster = world.ledger.proxy.current
@@ -117,7 +124,11 @@ class Application:
         return up_to_date and model.may_change_record and model.phase != "recovering"
 
     def _master_leaves_no_doubt(self, leader: EtcdProcess) -> bool:
-        """Return whether all listed tasks run this cluster, and it can't be an unverified seed."""
+        """Return whether the Mesos master's task list alone identifies `leader`'s cluster.
+
+        Every task must run one of its voters.  A lone task also needs an active scheduler, because
+        it could be the first member of a reseed that was never verified.
+        """
         world = self._world
         state = world.mesos.master.state(world.settings.framework_name)
         tasks = [task for framework in state.frameworks for task in framework.tasks]

@@ -33,7 +33,7 @@ class SimulatedFront:
         self._member: EtcdProcess | None = None
 
     def submit(self, command: Command, /) -> None:
-        """Apply the routes."""
+        """Apply new routes, and drop the connection if its member is removed or being drained."""
         assert isinstance(command, SetRoutes)
         self._routes = command.routes
         if self._endpoint not in command.routes.keep - command.routes.drain:

@@ -69,6 +69,7 @@ class ProxyHost(Supervised[Model, None]):
         return self._front.connected_member() if self._front is not None else None
 
     def _create_process(self, clock: ProcessClock) -> CoreHost[Model, None]:
+        """Create a proxy process: its state machine, cluster finder and simulated TCP listener."""
         world = self._world
         core: CoreHost[Model, None] = CoreHost(
             world.clock, self._step, Model(settings=SETTINGS), _NoStore()
@@ -83,6 +84,7 @@ class ProxyHost(Supervised[Model, None]):
         return core
 
     def _step(self, model: Model, event: Event, now: float) -> Step[Model, None]:
+        """Run one step of the real proxy's state machine.  Any exception fails the simulation."""
         self._count_step(now)
         try:
             step = _shared_controller().step(model, event, now)
@@ -116,6 +118,7 @@ class _RequestPort:
         self._sources = sources
 
     def submit(self, command: Command, /) -> None:
+        """Check a member or look up the cluster, and post the result after its simulated time."""
         self._sources.elapsed = 0.0
         result: Event
         if isinstance(command, CheckMember):
@@ -126,6 +129,7 @@ class _RequestPort:
         self._clock.call_after(self._sources.elapsed, self._post, result)
 
     def close(self) -> None:
+        """Stop the process's clock, which drops the results that are still to be posted."""
         self._clock.end()
 
 
@@ -133,9 +137,11 @@ class _NoStore:
     """The Store of a process that has no record."""
 
     def load(self, done: Callable[[None], None], /) -> None:
+        """Report that nothing is stored: the proxy has no persistent state."""
         done(None)
 
     def save(self, _record: None, done: Callable[[None], None], /) -> None:
+        """Report success without storing anything: the proxy has no persistent state."""
         done(None)
 
     def close(self) -> None:

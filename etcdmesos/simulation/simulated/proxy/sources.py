@@ -56,7 +56,10 @@ class SimulatedSources:
         raise Unavailable(CallFailure.REFUSED.value)
 
     def _with_admin_address(self, holder: str) -> str:
-        """Turn a name in the simulated election into the name of a real scheduler."""
+        """Convert the leading scheduler's simulated name, `holder`, to the real format.
+
+        That format includes the admin address.  An unknown name is returned unchanged.
+        """
         for scheduler in self._world.schedulers:
             host = scheduler.host.name
             if holder.startswith(host):
@@ -79,7 +82,7 @@ class SimulatedSources:
         return f"{MASTER[0]}:{MASTER[1]}"
 
     def member_list(self, url: str) -> MemberList:
-        """Return the list that a quorum confirms to the member at `url`.  Raises Unavailable."""
+        """Return the member list from `url`, confirmed by a quorum.  Raises Unavailable."""
         leader = self._committing_leader(self._responding_voter(url))
         if leader is None:
             self._time_out(MEMBER_TIMEOUT)
@@ -87,7 +90,7 @@ class SimulatedSources:
         return MemberList(cluster_id=hexadecimal(leader.cluster_id), members=members)
 
     def condition(self, endpoint: Endpoint) -> Condition:
-        """Return the result that `adapters/proxy/member_checks.py` would get."""
+        """Return the member's health, as the real proxy's member check would find it."""
         try:
             member = self._responding_voter(endpoint.url)
         except Unavailable:
@@ -112,6 +115,7 @@ class SimulatedSources:
         return None
 
     def _responding_voter(self, url: str) -> EtcdProcess:
+        """Return the etcd process at `url`.  Raises Unavailable unless it responds as a voter."""
         self._round_trip(address_of(url)[0], MEMBER_TIMEOUT)
         member = self.connect(url)
         if member is None:

@@ -26,6 +26,7 @@ class Staging:
     """The other framework.  It shares only the network, so no oracle counts its data as ours."""
 
     def __init__(self, world: World) -> None:
+        """Start the one-member cluster of an unrelated framework, with its own random draws."""
         self.admin_urls: set[str] = set()
         """The addresses at which its scheduler responds."""
         self._cluster_name = world.settings.cluster_name
@@ -35,7 +36,7 @@ class Staging:
         self.member = etcd.start(hosts.add(NAME), MEMBER, world.options.etcd_version)
 
     def stats(self) -> dict[str, Any]:
-        """Return the fields of its scheduler's /stats that a proxy reads."""
+        """Return the /stats of an unrelated framework whose cluster has the same name as ours."""
         member = {
             "id": hexadecimal(self.member.member_id),
             "name": MEMBER.name,

@@ -121,6 +121,7 @@ def _name_of(etcd_option: str) -> str:
 
 
 def _artifacts(version: Version) -> Artifacts:
+    """Return placeholder URIs and checksums for the binaries that a task would download."""
     return Artifacts(
         executor_uri="http://scheduler/executor",
         etcd_uri=f"http://scheduler/etcd-{version.text}",

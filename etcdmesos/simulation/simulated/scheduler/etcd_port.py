@@ -117,7 +117,10 @@ class EtcdPort:
         """Do nothing: events that are posted after the exit are dropped."""
 
     def _probe(self, command: ProbeMember) -> None:
-        """Ask for the member's status.  The measurements need no further messages here."""
+        """Ask for the member's status, with its fsync totals and response time if requested.
+
+        The simulation reads those two directly from the process.
+        """
         network = self._client.network
         server = network.listener(*address_of(command.client_url))
         process = server.process if isinstance(server, Server) else None
@@ -173,7 +176,7 @@ class EtcdPort:
         self._client.network.clock.call_after(DEFRAGMENT_SECONDS, request_status)
 
     def _stop_writes(self, command: StopWrites) -> None:
-        """Raise the alarm, then ask the same member for its revision."""
+        """Make the cluster read-only by raising an etcd alarm, then get the member's revision."""
         post_result = self._result_callback(
             command,
             lambda health: WritesStopped(cluster_id=health.cluster_id, revision=health.revision),
@@ -189,10 +192,12 @@ class EtcdPort:
         self._long_timeout_client.arm(command.client_url, alarm, on_alarm_raised)
 
     def _progress_event_factory(self, command: ProbeProgress) -> Callable[[Any], Event]:
+        """Return a function that builds the event for a successful probe of raft progress."""
         token = TOKEN if self._user else ""
         return lambda _: ProgressMade(member=command.member, user_token=token)
 
     def _change(self, command: Command) -> None:
+        """Send a membership change, a leadership transfer or an alarm's deactivation to etcd."""
         done = self._result_callback(command, lambda _: CommandDone(command=command))
         if isinstance(command, AddLearner):
             self._long_timeout_client.add_member(

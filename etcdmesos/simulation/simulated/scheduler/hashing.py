@@ -39,7 +39,10 @@ class Hashing:
     _positions: dict[str, Position] = field(factory=dict)
 
     def hash_next_member(self) -> None:
-        """Ask the next member for its hash.  After the last one, read each status twice."""
+        """Ask the next member for the hash of its data.
+
+        After the last one, read each member's status twice, to compare their revisions.
+        """
         command, hashes, failures = self._command, self._hashes, self._failures
         if remaining := command.members[len(hashes) + len(failures) :]:
             self._request_hash(remaining[0], MAX_TRIES)
@@ -65,7 +68,8 @@ class Hashing:
     def _on_status(self, remaining: list[HashData], status: MemberHealth | GatewayError) -> None:
         """Handle the status of the first member in `remaining`, and continue with the others.
 
-        A second status yields a position if the member has applied every commit of the first round.
+        Each member is asked twice.  Its two revisions are recorded only if, by the second time, it
+        has applied the highest commit index that any member reported the first time.
         """
         member, *remaining = remaining
         if isinstance(status, GatewayError) or status.cluster_id != self._command.cluster_id:
@@ -79,13 +83,17 @@ class Hashing:
         self._read_statuses(remaining)
 
     def _request_hash(self, member: HashData, tries: int) -> None:
-        """Request the member's hash at the first hash's revision, or else at its newest one."""
+        """Request the member's hash at the same revision as the members before it.
+
+        The first member hashes its newest revision.
+        """
         revision = next((data_hash.revision for data_hash in self._hashes.values()), 0)
         self._client.hash_at(member.client_url, revision, partial(self._on_hash, member, tries))
 
     def _on_hash(
         self, member: HashData, tries: int, answer: tuple[str, DataHash] | GatewayError
     ) -> None:
+        """Record the member's hash or failure and go on.  Retry if it lacks the revision so far."""
         if isinstance(answer, GatewayError):
             if FUTURE_REVISION.text in str(answer) and tries > 1:
                 self._client.network.clock.call_after(

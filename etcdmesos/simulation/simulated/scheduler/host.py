@@ -120,7 +120,7 @@ class _OperatorResponsePort:
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
     def submit(self, command: Command, /) -> None:
-        """Discard the response."""
+        """Discard the scheduler's response, because the simulated operator never reads it."""
 
     def close(self) -> None:
         """Do nothing: no resources are held."""
@@ -148,19 +148,20 @@ class SchedulerHost(Supervised[Model, Record]):
 
     @property
     def epoch(self) -> int:
-        """Return the epoch that the running process has claimed, or 0."""
+        """Return the running scheduler's epoch (the number of its term as leader), or 0."""
         return self._core.model.leadership.epoch if self._core and self._core.running else 0
 
     @property
     def rebuilds(self) -> bool:
-        """Return whether the running process is rebuilding the record, and so has no epoch yet."""
+        """Return whether the scheduler is rebuilding its lost record, and so has no epoch yet."""
         return self.model is not None and self.model.store.rebuilding
 
     def _create_process(self, clock: ProcessClock) -> CoreHost[Model, Record]:
         """Create a scheduler process with all its ports, and a random monotonic clock offset."""
         world = self._world
         if not world.config.zk_framework_persist and world.ledger.saved_record is not None:
-            world.records.replace(None)  # it was only in the memory of the last process
+            # Without ZooKeeper, the record was only in the memory of the last process.
+            world.records.replace(None)
         self._watches = []
         self._client = world.zookeeper_client(clock, self.host.name, self.process)
         offset = world.random.uniform(0.0, 1e5)
@@ -194,7 +195,7 @@ class SchedulerHost(Supervised[Model, Record]):
         return core
 
     def _on_started(self, core: CoreHost[Model, Record], clock: ProcessClock) -> None:
-        """Connect the new process to ZooKeeper, and join the election if there is one."""
+        """Connect the new process to ZooKeeper, and join the schedulers' leader election if any."""
         world = self._world
         world.see(f.SchedulerStarted(process=self.process))
         self._client.start()
@@ -203,7 +204,7 @@ class SchedulerHost(Supervised[Model, Record]):
             Election(self._client, clock, world.election_path, name, core.post).start()
 
     def _framework_id(self) -> str:
-        """Return the framework ID, or "" until the cluster has served."""
+        """Return the framework ID, or "" until the cluster has first served clients."""
         record = self._core.model.record if self._core is not None else None
         return record.framework_id if record is not None and record.served else ""
 
@@ -212,16 +213,17 @@ class SchedulerHost(Supervised[Model, Record]):
         self.post(StopAsked())
 
     def watch(self, callback: Callable[[Command], bool]) -> None:
-        """Pass each command but probes from this process to `callback`, until it returns True."""
+        """Pass the scheduler's commands, except probes, to `callback` until it returns True."""
         self._watches.append(callback)
 
     def before_next_epoch_claim(self, callback: Callable[[], None] | None) -> None:
-        """Call `callback` once, just before a process on this machine next saves a new epoch."""
+        """Call `callback` once, just before a scheduler here first saves the record as leader."""
         self._before_claim = callback
 
     # Hooks that observe the process
 
     def _step(self, model: Model, event: Event, now: float) -> Step[Model, Record]:
+        """Run one step of the real scheduler's state machine, and report it to the observers."""
         world = self._world
         step: Step[Model, Record] = world.cores.step(model, event, now)
         self._count_step(now)
@@ -237,7 +239,7 @@ class SchedulerHost(Supervised[Model, Record]):
         return step
 
     def _on_command_sent(self, command: Command) -> None:
-        """Report a command that the process sends to the watches and oracles, except probes."""
+        """Report a sent command, except a probe, to the `watch` callbacks and the observers."""
         if not isinstance(command, PROBES):
             self._watches = [callback for callback in self._watches if not callback(command)]
             self._world.observer.copies.on_command_sent(command)
@@ -246,12 +248,13 @@ class SchedulerHost(Supervised[Model, Record]):
             )
 
     def _on_save(self) -> None:
-        """Run the `before_next_epoch_claim` callback if this save claims an epoch."""
+        """Run the `before_next_epoch_claim` callback if this is a new leader's first save."""
         if self._before_claim is not None and self._save_claims_epoch:
             callback, self._before_claim = self._before_claim, None
             callback()
 
     def _raise_violation(self, event: Event, error: Exception) -> None:
+        """Fail the simulation, because the scheduler raised `error` while handling `event`."""
         if isinstance(error, Violation | Runaway):
             raise error
         raise Violation(

@@ -197,6 +197,7 @@ class Client:
             self._submit(call, lambda answer: self._resume(steps, done, answer))
 
     def _submit(self, call: Call, done: Callable[[Any], None]) -> None:
+        """Send `call`, waiting up to its `connect_timeout` for a connection."""
         pending = _PendingCall(call, done)
         if not self._is_connected and call.connect_timeout <= 0.0:
             pending.finish(NotConnected("no connection to ZooKeeper"))
@@ -238,6 +239,7 @@ class Client:
         pending.finish(answer)
 
     def _on_request_timeout(self, pending: _PendingCall, channel: Channel) -> None:
+        """Fail the call with AnswerLost, and disconnect at the read timeout if still silent."""
         seconds = pending.call.timeout
         remaining = max(0.0, self._read_timeout - seconds)
         self._clock.call_after(

@@ -66,15 +66,15 @@ class ZooKeeperRecord:
         self._run(self._load(), done)
 
     def save(self, record: Record, done: Callable[[StoreError | None], None]) -> None:
-        """Write over the version last seen."""
+        """Save the scheduler's record, unless its znode has changed since this store saw it."""
         self._run(self._save(encode(record)), done)
 
     def delete(self, done: Callable[[StoreError | None], None]) -> None:
-        """Remove the version last seen."""
+        """Delete the scheduler's record, unless its znode has changed since this store saw it."""
         self._run(self._delete(), done)
 
     def put_aside(self, done: Callable[[str | StoreError], None]) -> None:
-        """Move the stored data to a new znode, and pass that znode's path to `done`."""
+        """Archive the record by moving it to a new znode, and pass that znode's path to `done`."""
         self._run(self._put_aside(), done)
 
     def close(self) -> None:
@@ -110,6 +110,7 @@ class ZooKeeperRecord:
         return record
 
     def _save(self, data: bytes) -> Steps[None]:
+        """Create the record's znode, or overwrite it at the version last seen."""
         seen = self._seen
         create = Create(self._path, data, with_stat=True)
         write = create if seen is None else SetData(self._path, data, seen.version)
@@ -117,6 +118,7 @@ class ZooKeeperRecord:
         self._seen = self._archivable = stat
 
     def _delete(self) -> Steps[None]:
+        """Delete the record's znode.  Raises SaveConflict if another process has written it."""
         seen = self._seen
         if seen is None:
             if (yield from self._read_before_write(Exists(self._path))) is not None:
@@ -126,6 +128,7 @@ class ZooKeeperRecord:
         self._seen = None
 
     def _put_aside(self) -> Steps[str]:
+        """Archive the record: move it atomically to a sequential znode, and return that path."""
         yield from self._read_before_write(Sync())
         znode = yield from self._read_before_write(Get(self._path))
         archive_path, _ = yield from self._commit(
@@ -159,6 +162,7 @@ class ZooKeeperRecord:
         return answers
 
     def _call(self, request: Request, wait: float = 0.0) -> Call:
+        """Wrap `request` in a Call that waits up to `wait` seconds for a connection."""
         return Call(request, self._client.request_timeout, wait)
 
 
@@ -192,12 +196,12 @@ class Election:
         )
 
     def start(self) -> None:
-        """Stand for election."""
+        """Join the schedulers' leader election."""
         self._client.listen(self._wake)
         self._wake()
 
     def _wake(self) -> None:
-        """Poll the election now, or right after the poll in progress."""
+        """Poll the schedulers' leader election now, or right after the poll in progress."""
         if self._polling:
             self._poll_again = True
             return
@@ -213,7 +217,7 @@ class Election:
         self._poll_timer = self._clock.call_after(0.0 if self._poll_again else pause, self._wake)
 
     def _poll(self) -> Steps[float]:
-        """Run one poll of the election rules, and return the seconds until the next."""
+        """Run one round of the schedulers' leader election; return the seconds until the next."""
         poll = self._rules.poll()
         try:
             request = next(poll)
@@ -229,7 +233,7 @@ class Election:
             return pause
 
     def _execute(self, request: rules.ElectionRequest) -> Steps[Any]:
-        """Carry out a request of the election rules in ZooKeeper, and return its result."""
+        """Carry out a ZooKeeper request of the schedulers' leader election; return its result."""
         match request:
             case rules.ListContenders(seconds=seconds):
                 return (yield Call(Children(self._path), seconds))

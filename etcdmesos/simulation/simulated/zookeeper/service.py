@@ -188,6 +188,7 @@ class Tree:
         del self.znodes[path]
 
     def _run_transaction(self, transaction: Transaction, session: int) -> tuple[Any, ...]:
+        """Apply all of the writes or none.  The `pinned` znode, if any, must be unchanged."""
         if transaction.pinned is not None:
             path, stat = transaction.pinned
             if self.execute(Exists(path), session) != stat:
@@ -397,7 +398,10 @@ class ZooKeeper:
     def _carry_out(
         self, session_id: int, connection: End, request: Request, done: Callable[[Any], None]
     ) -> None:
-        """Execute a request and respond, unless `fate` loses the write or its response."""
+        """Execute a request and respond.
+
+        An injected fault (`fate`) may lose a write or its response, which closes the connection.
+        """
         session = self._connected_session(session_id, connection)
         if session is None:
             return
