@@ -114,7 +114,7 @@ def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
 
 
 def first_and_last_name(leaf: bytes) -> tuple[bytes, bytes]:
-    """Return the first and the last name in a leaf that is not empty.  Raises NotReadable."""
+    """Return the first and the last bbolt key of a non-empty leaf page.  Raises NotReadable."""
     _, _, element_count, _ = PAGE.unpack_from(leaf)
     last_element_offset = PAGE.size + (element_count - 1) * LEAF.size
     if last_element_offset + LEAF.size > len(leaf):

@@ -36,13 +36,13 @@ NUMBER = struct.Struct(">Q")
 
 
 def first_name(revision: int) -> bytes:
-    """Return the lowest possible name of an entry of `revision` in the KEYS bucket."""
+    """Return the lowest bbolt key that a change at `revision` can have in etcd's "key" bucket."""
     position_in_revision = 0
     return NAME.pack(revision, SEPARATOR, position_in_revision)
 
 
 def revision_in(name: bytes) -> int:
-    """Return the revision in the name of an entry of the KEYS bucket.  Raises NotReadable."""
+    """Return the revision in `name`, a bbolt key of etcd's "key" bucket.  Raises NotReadable."""
     # The name starts with the revision as a signed 64-bit number, which must not be negative.
     if name[8:9] != SEPARATOR or len(name) < NAME.size or name[0] > 0x7F:
         raise damaged_file_error("a revision is invalid")
@@ -50,5 +50,5 @@ def revision_in(name: bytes) -> int:
 
 
 def is_delete(name: bytes) -> bool:
-    """Return whether the entry with this name deletes a key.  Such a name has one extra byte."""
+    """Return whether the bbolt key `name` marks a deletion (tombstone), by its one extra byte."""
     return len(name) > NAME.size

@@ -106,6 +106,7 @@ def compare(
     conflicts = frozenset(map(frozenset, (*position_conflicts, *hash_conflicts)))
 
     def is_consistent_majority(names: Set[str]) -> bool:
+        """Return whether `names` are a majority in which no two members' data differs."""
         return len(names) >= majority and not any(pair <= names for pair in conflicts)
 
     # A member is outvoted if its position contradicts those of a majority.

@@ -213,7 +213,7 @@ class FoundCluster:
 
     @property
     def reports_options(self) -> bool:
-        """Return whether the members appear to get their options from the command line.
+        """Return whether the options that the members report are likely to be complete.
 
         etcd reports only its command line.  Every member needs peer URLs.  If the command line has
         none, the member also reads options from the environment or a file, which we cannot see.

@@ -21,10 +21,11 @@ _MAX_INDEX = 2**53
 
 
 def seed_index(unix_time: float, known_indexes: Iterable[int]) -> int:
-    """Return the raft index for a seed that is restored at `unix_time`.
+    """Return the raft index at which a cluster that is restored at `unix_time` starts.
 
-    The clock covers clusters of which nothing is known, as after a restore of an old backup.
-    `known_indexes` come from earlier clusters' data, and cover a clock that is or was wrong.
+    It must exceed the index of every earlier cluster, or requests with old auth tokens would hang.
+    An index derived from the clock exceeds those of unknown clusters, as after a restore of an old
+    backup.  `known_indexes`, from earlier clusters' data, guard against a wrong clock.
     """
     by_clock = min(int(unix_time * _ENTRIES_PER_SECOND), _MAX_CLOCK_INDEX)
     # The margin is small on purpose.  With a large one, quick recoveries would push the index ahead
@@ -37,6 +38,7 @@ def seed_index(unix_time: float, known_indexes: Iterable[int]) -> int:
 
 def highest_possible_start(index: int) -> int:
     """Return the highest raft index at which a cluster that is now at `index` can have started."""
+    # A cluster starts at 0, or at a multiple of _ENTRIES_PER_SECOND that `seed_index` chose.
     if index < MIN_SEED_INDEX:
         return 0
     return index - index % _ENTRIES_PER_SECOND

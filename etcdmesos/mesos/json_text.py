@@ -94,8 +94,9 @@ class JsonStreamParser:
     ) -> None:
         """Set the callbacks, whose exceptions propagate from `feed` and `finish`.
 
-        `opened(path, is_object)` is called for each object or array that the parser enters, and
-        `piece(path, value)` for each piece.
+        `opened(path, is_object)` is called for each object or array that the parser enters.
+        `piece(path, value)` is called for each value that is decoded whole, which happens at
+        `depth` levels of nesting.  `depths` overrides that level for some keys of the root object.
         """
         self._on_opened = opened
         self._on_piece = piece
@@ -113,7 +114,7 @@ class JsonStreamParser:
     def feed(self, data: bytes) -> None:
         """Parse the next bytes.  Raises ValueError or RecursionError if they are not JSON.
 
-        An invalid piece may be detected only by `finish`.
+        An invalid value looks like an incomplete one, so only `finish` may detect it.
         """
         self._append(self._utf8.decode(data))
         if len(self._text) >= self._parse_at_length:
@@ -121,7 +122,7 @@ class JsonStreamParser:
             unparsed = len(self._text) - self._position
             if unparsed > PIECE_CHARACTERS_MAX:
                 raise ValueError(f"a value has more than {PIECE_CHARACTERS_MAX} characters")
-            # Parse an incomplete piece again only when the buffer has doubled.
+            # Parse an incomplete value again only when the buffer has doubled.
             self._parse_at_length = 2 * unparsed
 
     def finish(self) -> None:
@@ -159,7 +160,7 @@ class JsonStreamParser:
     # It consumes one item and returns True, or returns False if it needs more text.
 
     def _parse_value(self, char: str, last: bool) -> bool:
-        """Enter a container, or parse a whole piece.  Return False if more text is needed."""
+        """Enter a container, or decode a value whole.  Return False if more text is needed."""
         path = tuple(container.key for container in self._containers)
         if char in "{[" and len(path) < self._piece_depth(path):
             self._on_opened(path, char == "{")
@@ -183,7 +184,7 @@ class JsonStreamParser:
         return True
 
     def _piece_depth(self, path: Path) -> int:
-        """Return the path length at which values in this part of the document are pieces."""
+        """Return the nesting depth at which values under `path` are decoded whole, not entered."""
         if not path:
             return 1  # so that the parser enters the root container
         root_key = str(path[0])

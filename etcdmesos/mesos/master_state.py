@@ -57,7 +57,7 @@ class ListedFramework:
     """The completed tasks that the master still remembers."""
 
     def with_tasks(self, tasks: Iterable[ListedTask]) -> ListedFramework:
-        """Return a copy that lists all `tasks`, even completed ones, and has no `completed`."""
+        """Return a copy with `tasks`, which may include completed ones, as its only task list."""
         return evolve(self, tasks=tuple(tasks), completed=())
 
 
@@ -237,9 +237,11 @@ class TasksParser:
         return {framework: tuple(tasks) for framework, tasks in self._tasks.items()}
 
     def _on_opened(self, path: Path, is_object: bool) -> None:
+        """Note whether the JSON container that the parser enters is the "tasks" array."""
         self._saw_list = self._saw_list or (path == ("tasks",) and not is_object)
 
     def _on_piece(self, path: Path, value: Any) -> None:
+        """Store a parsed element of the "tasks" array under its framework's ID."""
         if path[:1] == ("tasks",):
             self._tasks.setdefault(value["framework_id"], []).append(_parse_task(value))
 
@@ -268,6 +270,7 @@ class QuotaParser:
         return self._quota_left
 
     def _on_piece(self, path: Path, value: Any) -> None:
+        """Compute the remaining quota if `value` is our role's element of the "roles" array."""
         if path[:1] == ("roles",) and value["name"] == self._role:
             quota = value.get("quota", {})
             limit = quota.get("limit", {})
@@ -324,6 +327,7 @@ class FrameworkSearch:
         return tuple(sorted(matches, key=lambda framework: framework.name))
 
     def _on_opened(self, path: Path, is_object: bool) -> None:
+        """Note whether the JSON container that the parser enters is the "frameworks" array."""
         self._saw_frameworks = self._saw_frameworks or (path == ("frameworks",) and not is_object)
 
     def _on_piece(self, path: Path, value: Any) -> None:
@@ -468,9 +472,11 @@ class AgentAddressParser:
         return self._address
 
     def _on_opened(self, path: Path, is_object: bool) -> None:
+        """Note whether the JSON container that the parser enters is the "slaves" array."""
         self._saw_list = self._saw_list or (path == ("slaves",) and not is_object)
 
     def _on_piece(self, path: Path, value: Any) -> None:
+        """Store the address if the parsed `value` is the wanted agent, and it is connected."""
         if path[:1] == ("slaves",) and value["id"] == self._agent_id and is_connected(value):
             # An agent's `pid` looks like slave(1)@10.0.0.1:5051.
             address, _, port = str(value["pid"]).rpartition("@")[2].rpartition(":")
@@ -501,5 +507,6 @@ class CapabilitiesParser:
         return self._capabilities
 
     def _on_piece(self, path: Path, value: Any) -> None:
+        """Store the capabilities if the parsed `value` is the wanted agent."""
         if path[:1] == ("slaves",) and value["id"] == self._agent_id:
             self._capabilities = frozenset(value.get("capabilities", ()))

@@ -39,13 +39,16 @@ class OffersParser:
         self._offers: list[Offer] = []
 
     def feed(self, data: bytes) -> None:
+        """Parse the next bytes of the master's `/slaves` response."""
         self._pieces.feed(data)
 
     def result(self) -> tuple[Offer, ...]:
+        """Return what each connected agent could offer.  Call this after the last `feed`."""
         self._pieces.finish()
         return tuple(self._offers)
 
     def _on_piece(self, path: Path, agent: Any) -> None:
+        """Turn a parsed element of the "slaves" array into an offer, if the agent is connected."""
         if path[:1] == ("slaves",) and is_connected(agent):
             self._offers.append(possible_offer(agent, self._role))
 
@@ -146,9 +149,11 @@ class PolicyParser:
         self._body = bytearray()
 
     def feed(self, data: bytes) -> None:
+        """Buffer the next bytes of the master's `/flags` response."""
         self._body += data
 
     def result(self) -> MasterPolicy:
+        """Return the master's flags that restrict offers.  Call this after the last `feed`."""
         flags = json.loads(self._body)["flags"]
         domain = json.loads(flags.get("domain", "{}")).get("fault_domain", {})
         return MasterPolicy(

@@ -27,10 +27,10 @@ class PortRange:
 
 def _is_usable_by_any_task(resource: Resource) -> bool:
     """Return False for revocable resources, volumes, separate disks and members' reservations."""
-    tags = resource.tags
-    if "revocable" in tags or "disk" in tags:
+    mesos_fields = resource.tags
+    if "revocable" in mesos_fields or "disk" in mesos_fields:
         return False
-    labels = tags.get("reservation", {}).get("labels", {}).get("labels", ())
+    labels = mesos_fields.get("reservation", {}).get("labels", {}).get("labels", ())
     return not any(label["key"] == MEMBER_LABEL for label in labels)
 
 
@@ -57,6 +57,7 @@ class Resource:
 
     @classmethod
     def from_json(cls, data: Json) -> Resource:
+        """Parse a Resource of the v1 API.  `tags` keeps its role, reservation and other fields."""
         tags = {k: v for k, v in data.items() if k not in ("name", "type", "scalar", "ranges")}
         if data.get("type") == "RANGES":
             ranges = data.get("ranges", {}).get("range", [])
@@ -69,6 +70,7 @@ class Resource:
         return cls(name=data["name"], amount=amount, tags=tags)
 
     def to_json(self) -> dict[str, Any]:
+        """Return the Resource for the v1 API, with the role, reservation and so on from `tags`."""
         if self.ranges:
             value = {"range": [{"begin": r.begin, "end": r.end} for r in self.ranges]}
             return {"name": self.name, "type": "RANGES", "ranges": value, **self.tags}
@@ -221,6 +223,7 @@ def subtract_scalars(
     remaining = list(resources)
     for part in taken:
         for index, resource in enumerate(remaining):
+            # `tags` has the resource's other Mesos fields, such as its role and reservation.
             same_kind = resource.name == part.name and resource.tags == part.tags
             if same_kind and not resource.ranges and resource.amount >= part.amount:
                 rest = round(resource.amount - part.amount, 3)
@@ -252,7 +255,7 @@ class Claim:
         return f"{self.member}.{self.framework_id}"
 
     def to_json(self) -> dict[str, Any]:
-        """Return the claim as the labels of a reservation."""
+        """Return the reservation labels that name the owning framework, cluster and member."""
         values = {"framework": self.framework_id, "cluster": self.cluster, "member": self.member}
         return {
             "labels": [{"key": LABEL_PREFIX + key, "value": value} for key, value in values.items()]
@@ -268,7 +271,7 @@ def role_can_use(role: str, reserved_for: str) -> bool:
 
 
 def claim_of(resource: Resource) -> Claim | None:
-    """Return the claim of the member for which `resource` is reserved, or None."""
+    """Return the framework, cluster and member in the resource's reservation labels, or None."""
     labels = resource.tags.get("reservation", {}).get("labels", {}).get("labels", [])
     values = {label["key"].removeprefix(LABEL_PREFIX): label.get("value", "") for label in labels}
     if not {"framework", "cluster", "member"} <= values.keys():
@@ -281,7 +284,7 @@ def claim_of(resource: Resource) -> Claim | None:
 def as_reserved(
     resources: Iterable[Resource], claim: Claim, role: str, principal: str
 ) -> tuple[Resource, ...]:
-    """Return `resources` with the unreserved ones tagged as reserved for the member in `claim`."""
+    """Return `resources` with the unreserved ones marked as reserved for the member in `claim`."""
     principal_field = {"principal": principal} if principal else {}
     reservation = {**principal_field, "labels": claim.to_json()}
     return tuple(
@@ -299,7 +302,7 @@ def volume_id(resource: Resource) -> str:
 
 
 def as_volume(disk: Resource, claim: Claim, principal: str) -> Resource:
-    """Return the reserved `disk`, tagged as the persistent volume of the member in `claim`."""
+    """Return the reserved `disk`, marked as the persistent volume of the member in `claim`."""
     principal_field = {"principal": principal} if principal else {}
     volume = {
         "persistence": {"id": claim.volume_id, **principal_field},
@@ -317,7 +320,7 @@ def with_mount_point(volume: Resource) -> Resource:
 
 def without_volume(volume: Resource) -> Resource:
     """Return the reserved disk that remains after `volume` is destroyed."""
-    # Of the `disk` tag, only `source` outlasts the volume.  It names a PATH or MOUNT disk.
+    # Of Mesos' DiskInfo, only `source` outlasts the volume.  It names a PATH or MOUNT disk.
     disk = {key: value for key, value in volume.tags["disk"].items() if key == "source"}
     other_tags = {key: value for key, value in volume.tags.items() if key != "disk"}
     return evolve(volume, tags={**other_tags, "disk": disk} if disk else other_tags)
@@ -325,6 +328,7 @@ def without_volume(volume: Resource) -> Resource:
 
 def as_unreserved(resource: Resource) -> Resource:
     """Return `resource` as Mesos will offer it once its volume and its reservation are gone."""
+    # `tags` has the resource's other Mesos fields, such as its role and reservation.
     tags = (without_volume(resource) if volume_id(resource) else resource).tags
     unreserved_tags = {
         **{key: value for key, value in tags.items() if key != "reservation"},
@@ -336,7 +340,10 @@ def as_unreserved(resource: Resource) -> Resource:
 
 
 def merge_scalars(resources: Iterable[Resource]) -> tuple[Resource, ...]:
-    """Return `resources` with scalars of the same name and tags added up, as Mesos offers them."""
+    """Return `resources` with like scalars added up, as Mesos offers them.
+
+    Scalars are alike if they have the same name and `tags`: role, reservation and disk info.
+    """
     result: list[Resource] = []
     for resource in resources:
         # Port ranges are not scalars, and a MOUNT disk can only be used whole.

@@ -244,6 +244,7 @@ MAX_DATA_CHARACTERS = 16 * 1024
 
 
 def _drop_if_too_long(data: str) -> str:
+    """Return a status update's `data`, or "" if it is too long to come from our executor."""
     return data if len(data) <= MAX_DATA_CHARACTERS else ""
 
 

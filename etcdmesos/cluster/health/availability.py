@@ -38,7 +38,7 @@ next ping, then five pings without an answer."""
 
 
 def update_availability(context: Context) -> Context:
-    """Put the current availability into the model, so that later steps know when it began."""
+    """Store the current availability, so that later steps know when its state began."""
     current = availability(context.model, context.now)
     if current is context.model.availability:
         return context
@@ -60,6 +60,7 @@ def _commits(model: Model, now: float) -> bool:
     """Return whether a quorum commits proposals.  An alarm may still make etcd reject writes."""
     has_ever_served = model.record.served
     if not has_ever_served or model.record.uninstalling or locked_out(model, now):
+        # `locked_out` means that expired certificates keep all clients from connecting.
         return False
     if _old_cluster_stopped(model, now):
         return seed_serves(model, now)
@@ -71,9 +72,10 @@ def _commits(model: Model, now: float) -> bool:
 
 
 def seed_serves(model: Model, now: float) -> bool:
-    """Return whether the seed member of a reseed or restore leads its new cluster.
+    """Return whether the new cluster of a reseed or restore has a leader.
 
-    It accepts writes from then on, even if the scheduler cannot finish the operation yet.
+    Its only member, the seed, accepts writes from then on, even if the scheduler cannot finish the
+    reseed or restore yet.
     """
     seed = seed_of(model.record)
     if seed is None or not _has_leader(model, seed, now):
@@ -128,7 +130,7 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
 
 
 def _closing_alarm_raised(model: Model) -> bool:
-    """Return whether an alarm blocks writes because the operator has closed the cluster."""
+    """Return whether etcd's alarm blocks writes because the operator ran `close` before a move."""
     closure = model.record.closure
     # `closed_revision` is set once etcd confirms the alarm, which may be before a probe shows it.
     writes_stopped = closure is not None and bool(closure.closed_revision)
@@ -144,6 +146,7 @@ def _record_outdated(model: Model) -> bool:
 def _state_with_commits(model: Model, now: float) -> State:
     """Return the state of a cluster that commits writes: healthy, at risk, or not yet known."""
     performance = assess(model, now).performance
+    # Members have different data, a new cluster has only its first member, or members are slow.
     if (
         members_disagree(model)
         or seed_serves(model, now)
@@ -180,6 +183,7 @@ def _without_writes(model: Model, now: float) -> State:
         *voters_hidden_from_scheduler(model, now),
         *(m.name for m in members if refuses_status(model, m)),
     }
+    # `locked_out` means that expired certificates keep all clients from connecting.
     if _old_cluster_stopped(model, now) or locked_out(model, now):
         return State.DOWN
     with_leader = {m.name for m in members if _has_leader(model, m, now)}
@@ -295,6 +299,7 @@ def voters_hidden_from_scheduler(model: Model, now: float) -> tuple[str, ...]:
     They are silent, yet Mesos reports them as healthy long after it would have noticed a lost
     machine.
     """
+    # In this phase, the scheduler is not active or is still reconciling its tasks.
     if model.phase == "recovering":
         return ()  # Mesos' reports are out of date
     return tuple(

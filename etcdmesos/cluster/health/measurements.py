@@ -20,7 +20,10 @@ from etcdmesos.etcd.members import MemberHealth
 
 
 def measure(model: Model, member: Member, probe: MemberProbed, now: float) -> MemberView:
-    """Return a view with only the member's measurements, which include those of `probe`."""
+    """Return the member's stall time, fsync times and response times, updated with `probe`.
+
+    The view's other fields keep their defaults.  Samples of a busy member are left out.
+    """
     view = model.member_view(member.name)
     peers = [
         peer

@@ -53,14 +53,19 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
         due = min(due, view.latest_at + interval)
     if context.now < due:
         return context.wake_by(due)
-    answers = view.latest is not None and view.failing_since is None and not view.refusal
-    timed = answers and member.step is Step.VOTER and context.now >= view.responses.next_sample_at
+    responds = view.latest is not None and view.failing_since is None and not view.refusal
+    measure_delay = (
+        responds and member.step is Step.VOTER and context.now >= view.responses.next_sample_at
+    )
     # If writes fail, find out at once whether slow disks are the cause.
     writes_fail = context.model.write_probe.failing_since is not None
-    with_fsyncs = context.now >= view.disk.next_read_at or (timed and writes_fail)
+    with_fsyncs = context.now >= view.disk.next_read_at or (measure_delay and writes_fail)
     return context.ask(
         ProbeMember(
-            member=member.name, with_fsyncs=with_fsyncs, timed=timed, **member.connection_args
+            member=member.name,
+            with_fsyncs=with_fsyncs,
+            timed=measure_delay,
+            **member.connection_args,
         )
     )
 
@@ -113,8 +118,10 @@ def _plan_test_write(context: Context) -> Context:
     member = candidates[write_probe.tries % len(candidates)]
     # With the usual timeout, a cluster that commits every write slowly would seem to be down.
     leader_is_slow = any(_leads(model, m) for m in eligible if m not in fast_members)
-    patient = leader_is_slow or bool(performance.stalling_disks)
-    return context.ask(ProbeProgress(member=member.name, patient=patient, **member.connection_args))
+    use_long_timeout = leader_is_slow or bool(performance.stalling_disks)
+    return context.ask(
+        ProbeProgress(member=member.name, patient=use_long_timeout, **member.connection_args)
+    )
 
 
 def _leads(model: Model, member: Member) -> bool:
@@ -164,6 +171,7 @@ def _next_round_at(now: float, interval: float, jitter: float) -> float:
     """
 
     def delayed(multiple: float) -> float:
+        """Return the start of the round at `multiple`: that time plus a pseudo-random delay."""
         return multiple + interval * jitter * (round(multiple / interval) * GOLDEN_RATIO % 1)
 
     current_round_at = delayed(now // interval * interval)
@@ -193,6 +201,7 @@ def _probe_interval(model: Model, member: str, now: float) -> float:
     if probed is not None and probed.role is Role.LEARNER:
         just_joined = now - model.joining_since.get(member, now) < FAST_LEARNER_PROBE_SECONDS
         return fastest_interval if just_joined else fast_interval
+    # A reseed is starting its new cluster: watch its first member and the test write closely.
     if reseed is not None and reseed.stage is ReseedStage.SEEDING and member in ("", reseed.seed):
         return fastest_interval
     if model.phase not in ("bootstrapping", "restoring"):

@@ -45,6 +45,7 @@ class DatabaseUsage:
 
     @property
     def worth_freeing(self) -> bool:
+        """Return whether a defragmentation would free enough to justify the member's downtime."""
         return self.free >= WORTH_FREEING_SHARE * self.quota
 
     @property
@@ -108,6 +109,7 @@ def keep_earlier_quota(context: Context) -> Context:
         return context  # they already have the quota that most members were launched with
 
     def needs_earlier_quota(member: Member) -> bool:
+        """Return whether the member has, or seems to need, the earlier version's larger quota."""
         if member.launch_config:
             return quota_of(member, settings) == earlier_quota
         # The record does not have this member's quota, so judge by the size of its database.

@@ -51,6 +51,7 @@ def _check_deletion(model: Model, name: str) -> None:
     later_generations = {
         backup.generation for backup in own_backups if backup.generation > to_delete.generation
     }
+    # Backups of the cluster and snapshots of former members are compared separately.
     others_of_kind = (
         backup
         for backup in own_backups
@@ -78,7 +79,7 @@ def _check_backup_command(model: Model, command: Backup | CancelBackup) -> None:
         model.settings.backups is None
         and model.record.leftover_of_task(command.task_id) is not None
     ):
-        return  # this only copies a leftover's snapshot into its own sandbox
+        return  # this only copies a former member's snapshot into its own sandbox
     run = model.backups.run
     if isinstance(command, Backup) and (run is None or run.name != command.name):
         raise InvariantBroken("two backups would run at the same time")

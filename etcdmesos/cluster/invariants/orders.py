@@ -62,9 +62,10 @@ def check_executor_commands(before: Model, step: Step[Model, Record]) -> None:
 
 
 def _check_executor_command(model: Model, command: orders.Message) -> None:
-    """Raise InvariantBroken unless `command` is harmless, or passes the check for its kind."""
+    """Raise InvariantBroken if the executor `command` would wrongly stop etcd or change data."""
     restore = active_restore(model)
     if isinstance(command, ReseedOrder):
+        # A leftover is a former member whose data is kept.  Hold stops its etcd.
         if model.record.leftover_of_task(command.task_id):
             if not isinstance(command, Hold | MeasureCopy):
                 raise InvariantBroken("a former member may only be stopped and measured")
@@ -90,6 +91,7 @@ def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
         raise InvariantBroken("a reseed attempt would not use a new generation")
     if model.record.member_of_task(command.task_id) is None:
         raise InvariantBroken("a command names a task that is not in the record")
+    # Hold keeps etcd stopped.  Release undoes that, and is all that an abandoned reseed sends.
     if isinstance(command, Release) != (reseed.stage is ReseedStage.RELEASING):
         raise InvariantBroken("members would be held and released at the same time")
     if isinstance(command, Hold) and reseed.stage is ReseedStage.MEASURING:
@@ -110,7 +112,10 @@ def _check_discard(model: Model, command: Discard) -> None:
 
 
 def _check_seed_command(model: Model, reseed: Reseed, command: Order) -> None:
-    """Raise InvariantBroken unless `command` goes to the seed member and fits the saved reseed."""
+    """Raise InvariantBroken unless `command` goes to the seed and fits the saved reseed.
+
+    The seed is the member that starts the new cluster.
+    """
     owner = model.record.member_of_task(command.task_id)
     if owner is None or owner.name != reseed.seed:
         raise InvariantBroken("a command for the seed member would go to another member")
@@ -147,10 +152,11 @@ def _check_rollback(before: Model, after: Model) -> None:
 
 
 def _check_seed(before: Model, after: Model) -> None:
-    """Raise InvariantBroken if this step saves a seed while the old cluster could still serve.
+    """Raise InvariantBroken if a reseed starts its new cluster while the old one could serve.
 
-    If the reseed is marked `proven`, the voters that may still serve must be fewer than a quorum.
-    Otherwise each such voter must be unreachable, and the reseed must be allowed without proof.
+    This checks the step that saves the seed, the new cluster's first member.  If the reseed is
+    marked `proven`, the voters that may still serve must be fewer than a quorum.  Otherwise each
+    such voter must be unreachable, and the reseed must be allowed without proof (`unproven`).
     """
     reseed = after.record.reseed
     previous = before.record.reseed
@@ -174,9 +180,9 @@ def _check_seed(before: Model, after: Model) -> None:
 
 
 def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
-    """Raise InvariantBroken if a stopped member's snapshot is newer than the seed's.
+    """Raise InvariantBroken if a stopped member has a newer snapshot than the reseed has chosen.
 
-    This does not apply if the operator chose the seed member, or if the seed comes from a backup.
+    This does not apply if the operator named the member to start from, or if a backup is used.
     """
     named_by_operator = bool(reseed.member)
     from_backup = reseed.cluster_was_serving or reseed.point is not None

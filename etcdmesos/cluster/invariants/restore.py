@@ -56,9 +56,10 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
 
 
 def _check_restore_start(before: Record, model: Model) -> None:
-    """Raise InvariantBroken if a restore begins too early, or reuses a generation.
+    """Raise InvariantBroken if a restore begins too early, or reuses a generation number.
 
-    No lost member may be alive when a restore is first saved, because it could have newer data.
+    All members of the lost cluster must have exited when the restore is first saved, because a live
+    one could have newer data.
     """
     record = model.record
     if record.restore is None:
@@ -99,6 +100,7 @@ def _matches_stage(restore: Restore, command: Order) -> bool:
         return False
     if isinstance(command, FetchBackup):
         return restore.stage is RestoreStage.FETCHING and command.sha256 == restore_point.sha256
+    # Seed is the command that starts a new cluster from the fetched backup.
     seeds_this_backup = (
         isinstance(command, Seed) and command.snapshot_sha256 == restore_point.sha256
     )

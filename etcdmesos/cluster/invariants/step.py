@@ -90,10 +90,10 @@ def check_invariants(before: Model, step: Step[Model, Record]) -> None:
 
 
 def changes_the_cluster(change: Command, record: Record) -> bool:
-    """Return whether `change` is forbidden while the scheduler is paused.
+    """Return whether the command changes the cluster, and so is forbidden during a pause.
 
-    Messages to executors are allowed, because backups need them.  So is killing a stray task, which
-    is no part of this cluster and could serve as a second one.
+    Messages to executors are allowed, because backups need them.  So is killing a task that belongs
+    to no member, because it could serve as a second cluster.
     """
     if isinstance(change, Kill):
         return record.member_of_task(change.task_id) is not None
@@ -141,9 +141,10 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
 
 
 def _check_volumes(step: Step[Model, Record]) -> None:
-    """Raise InvariantBroken if `step` destroys a volume that is in use or may be the last copy."""
+    """Raise InvariantBroken if `step` destroys a volume that is in use or may hold unique data."""
     record = step.model.record
     protected = {member.name for member in (*record.members, *record.lost_members) if member.volume}
+    # Leftovers are former members whose data is kept until it is released.
     protected |= {leftover.name for leftover in record.leftovers if not leftover.released}
     for command in step.commands:
         if isinstance(command, DestroyVolumes):
@@ -300,7 +301,7 @@ def _check_task_data(before: Model, after: Model, task: Task) -> None:
 def _check_counters(before: Record, after: Record) -> None:
     """Raise InvariantBroken if a member's number is used twice, or a counter decreases."""
     if before.epoch != after.epoch:
-        return  # this step is a takeover
+        return  # a scheduler has just taken over, and loaded this record
     known_names = {member.name for member in (*before.members, *before.lost_members)}
     for member in after.members:
         is_new_on_mesos = member.outside is None and member.name not in known_names

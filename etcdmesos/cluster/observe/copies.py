@@ -94,7 +94,7 @@ def _is_unexpected_seed(model: Model, member: Member) -> bool:
 
 
 def handle_copy_report(context: Context, report: CopyReport, executor_id: str) -> Context:
-    """Keep an executor's description of its copy, and save which sandbox has the member's data."""
+    """Keep an executor's report on its etcd data, and save which sandbox has that data."""
     model = context.model
     status = context.model.tasks.get(report.task_id)
     if status is None or status.terminal:

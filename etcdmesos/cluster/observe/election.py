@@ -57,7 +57,7 @@ def handle_leadership_lost(context: Context) -> Context:
 
 
 def handle_schedulers_seen(context: Context) -> Context:
-    """Keep the list of schedulers for the status."""
+    """Store the list of running schedulers, active and standby, for the `status` command."""
     return context.update(schedulers=event_of(context, e.SchedulersSeen).schedulers)
 
 

@@ -22,7 +22,7 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_member_probed(context: Context) -> Context:
-    """Keep the result of a successful probe, and save the facts that the next scheduler needs."""
+    """Store a successful probe's result, and save the IDs, version and revision that it shows."""
     event = event_of(context, e.MemberProbed)
     member = context.model.record.member(event.member)
     if member is None:

@@ -201,6 +201,7 @@ def _own_tasks_and_volume_owners(record: Record, state: MasterState) -> Iterator
     for agent in state.idle_volumes:
         for volume in agent.resources:
             claim = claim_of(volume)
+            # The claim is the volume's reservation label.  It must name this framework and cluster.
             if claim and claim == record.claim_of(claim.member):
                 yield claim.member
 
@@ -211,6 +212,7 @@ def handle_offers_received(context: Context) -> Context:
     offers = event_of(context, e.OffersReceived).offers
     if model.store.loaded:
         context = save_unknown_volumes(context, offers)
+    # If a member's machine has a new agent, look for the member's missing data again.
     context = look_again_after_agent_change(
         context, lambda member: _has_new_agent(member, offers, model.record)
     )

@@ -29,7 +29,7 @@ T = TypeVar("T")
 def handle_executor_report(context: Context) -> Context:
     """Decode an executor's message, and apply it if it is a report on the executor's own task.
 
-    Invalid messages are ignored.  Other chart actions handle the other kinds of message.
+    Invalid messages are ignored.  Other kinds of message have their own handlers.
     """
     event = event_of(context, e.ExecutorSaid)
     try:
@@ -48,6 +48,7 @@ def handle_executor_report(context: Context) -> Context:
     if isinstance(report, LogReport):
         problems = _only_member_tasks(context, context.model.raft_log_problems)
         return context.update(raft_log_problems={**problems, report.task_id: report.obstacle})
+    # What remains is a `Report`: the executor's answer to a reseed or restore command.
     reports = _only_member_tasks(context, context.model.reports)
     lost_at = without(context.model.member_lost_at, member.name)
     context = context.update(reports={**reports, report.task_id: report}, member_lost_at=lost_at)
@@ -95,7 +96,7 @@ def _raise_epoch_above(context: Context, epoch: int) -> Context:
 
 
 def _probe_if_seeded(context: Context, member: Member, report: Report) -> Context:
-    """Probe the member at once if it reports that it now serves as the seed of a new cluster."""
+    """Probe the member at once if it has started the new cluster of a reseed or restore."""
     if report.standing is not ExecutorState.SEEDED:
         return context
     view = evolve(context.model.member_view(member.name), next_probe_at=context.now)

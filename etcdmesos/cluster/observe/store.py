@@ -168,9 +168,9 @@ def uninstalled_message(model: Model) -> str:
 
 
 def handle_record_exposed(context: Context) -> Context:
-    """Keep, for the status, why other ZooKeeper clients can change the record ("" if they cannot).
+    """Store why other ZooKeeper clients can change the record, or "" if they cannot.
 
-    Only ZooKeeper's administrator can fix that.
+    The reason is only displayed, because only ZooKeeper's administrator can fix it.
     """
     return context.update(record_exposure=event_of(context, e.RecordExposed).reason)
 

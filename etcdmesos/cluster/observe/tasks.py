@@ -112,7 +112,7 @@ def _track_member_loss(
 
 
 def _agent_is_back(previous: TaskStatus | None, status: TaskStatus) -> bool:
-    """Return whether an agent is back to report an exit, and may still have the member's data."""
+    """Return whether a silent agent has now reported a task's exit, and may still have its data."""
     agent_was_silent = previous is None or previous.unreachable
     return status.dead and agent_was_silent and not found_no_data(status)
 

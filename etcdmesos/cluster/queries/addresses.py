@@ -15,7 +15,8 @@ from etcdmesos.cluster.state.record import Member
 
 def is_readdressed(model: Model, member: Member) -> bool:
     """Return whether an executor has found the member's data on a machine with a new address."""
-    # `address` is where the task runs now, and `host` is the address in etcd's member list.
+    # `address` is where the task runs now, and `host` is the address in etcd's member list.  A
+    # READS_ONLY task never starts etcd, so its address does not matter.
     if member.address == member.host or READS_ONLY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)
@@ -28,14 +29,14 @@ def readdressed_names(model: Model) -> frozenset[str]:
 
 
 def found_by_name_only(member: Member) -> bool:
-    """Return whether the member's last task may have run on another machine of the same name.
+    """Return whether only the hostname links the member's last task to the member's machine.
 
-    The task ran at a new address, and no persistent volume identifies the machine.  If such a task
-    finds no data, the data may still exist on the original machine.
+    The task ran at a new address, and no persistent volume identifies the machine.  So it may have
+    run on another machine of that name, while the data is still on the original one.
     """
     return bool(member.tasks[-1].new_address) and not member.volume
 
 
 def address_changed(member: Member) -> Reason:
-    """Explain why a readdressed member does not serve."""
+    """Explain that the member does not serve because its machine has a new address."""
     return Reason(Code.ADDRESS_CHANGED, member=member.name, old=member.host, new=member.address)

@@ -16,7 +16,10 @@ def all_voters_agree(model: Model) -> bool:
 
 
 def majority_agrees(model: Model) -> bool:
-    """Return whether a majority's data has matched since the CORRUPT alarm, and none differed."""
+    """Return whether a comparison after the CORRUPT alarm found equal data on a majority.
+
+    The result is False if that comparison found different data on any current member.
+    """
     view = model.comparison
     # The comparison must have begun after the last change of the alarms or the serving voters.
     is_recent = view.last_result_started_at >= view.repair_state_changed_at

@@ -22,7 +22,7 @@ def alarm_kinds(model: Model, member: Member, now: float) -> list[str]:
 def corrupt_ids(model: Model, now: float) -> frozenset[str]:
     """Return the etcd IDs of the corrupt members.
 
-    etcd's CORRUPT alarm counts only if the scheduler does not compare the members itself.
+    etcd's CORRUPT alarm counts only if the scheduler does not compare the members' data itself.
     """
     alarms = () if model.settings.compare_interval else assess(model, now).alarms
     alarmed_ids = (alarm.member_id for alarm in alarms if alarm.kind == CORRUPT)

@@ -18,10 +18,13 @@ _PREFIX = "c105ed00"
 
 
 def closing_alarm(cluster_id: str) -> Alarm:
-    """Return the etcd alarm that stops all writes while `cluster_id` is closed for a move."""
+    """Return the etcd alarm that makes the cluster read-only while it is moved elsewhere.
+
+    Its member ID is made up, so that the alarm is not mistaken for real corruption.
+    """
     return Alarm(member_id=_PREFIX + cluster_id[-8:], kind=_KIND)
 
 
 def is_closing(alarm: Alarm) -> bool:
-    """Return whether `alarm` stops the writes of a cluster that was closed for a move."""
+    """Return whether the scheduler raised `alarm` to make a cluster read-only for a move."""
     return alarm.kind == _KIND and alarm.member_id.startswith(_PREFIX)

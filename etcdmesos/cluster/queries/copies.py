@@ -61,7 +61,7 @@ def copy_of_member(model: Model, member: Member) -> Copy:
 
 
 def copies_of_strays(model: Model) -> Iterator[Copy]:
-    """Yield the copies of running tasks that are no longer members."""
+    """Yield each copy of the cluster's data that a running task of no member has reported."""
     for task_id in model.stray_tasks():
         report = model.copies.get(task_id)
         if (
@@ -76,7 +76,7 @@ _EMPTY_CATALOGUE = Catalogue(read_at=0.0)
 
 
 def installation(model: Model) -> Installation:
-    """Return the index of this framework's complete backups."""
+    """Return the index of the complete backups of this installation, that is, this framework ID."""
     return _installation(model.backups.catalogue or _EMPTY_CATALOGUE, model.record.framework_id)
 
 
@@ -101,20 +101,21 @@ def backups_with_quorum(model: Model) -> Iterator[Manifest]:
 
     The change log continues from these backups.
     """
+    # `survivor` marks a backup that was taken from a member without a quorum.
     return (backup for backup in current_backups(model) if not backup.survivor)
 
 
 def backup_of(model: Model, leftover: Leftover) -> str:
-    """Return the name of the backup with a former member's data, or "" if the target has none.
+    """Return the name of the backup with a former member's data, or "" if there is none.
 
-    The saved name is trusted until the target has been listed.
+    The name in the record is trusted until the backups have been listed.
     """
     lost_at_target = model.backups.catalogue and leftover.backup not in installation(model).by_name
     return "" if lost_at_target else leftover.backup
 
 
 def drills(model: Model) -> Mapping[str, Drill]:
-    """Return the results of the restore drills, by backup name."""
+    """Return the results of the drills (test restores), by backup name."""
     return (model.backups.catalogue or _EMPTY_CATALOGUE).drills
 
 
@@ -145,7 +146,10 @@ def backups_holding_newest_log(model: Model) -> set[str]:
 
 
 def older_logs(model: Model) -> Mapping[str, Coverage]:
-    """Return, by cluster ID, the revisions in the backups and the finished change log folders."""
+    """Return, by cluster ID, which revisions the backups and their older change logs cover.
+
+    The change log folder that is still being written is left out; see `open_log`.
+    """
     return _older_logs(installation(model), model.follower.older)
 
 
@@ -156,10 +160,10 @@ def _older_logs(index: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> 
 
 
 def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
-    """Return the revision ranges in the change log folder that is currently being written.
+    """Return the revision ranges in the change log folder that is still open for writing.
 
-    The folder belongs to a backup.  It counts only if that backup is of `cluster_id`, and the
-    target still lists it.
+    The folder belongs to a backup.  It counts only if that backup is of `cluster_id`, and still
+    exists at the backup target.
     """
     backup = model.follower.base
     if backup and backup.cluster_id == cluster_id and backup.name in installation(model).by_name:
@@ -168,16 +172,16 @@ def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
 
 
 def stored_log(model: Model) -> list[Extent]:
-    """Return the known ranges of revisions in the current cluster's change log at the target.
+    """Return the current cluster's revision ranges that are known to be in the stored change log.
 
-    The newest folders are listed first, so only older ranges can be missing.
+    The scheduler reads the newest folders first, so only older ranges can be missing.
     """
     older = older_logs(model).get(model.record.cluster_id)
     return [*(older.runs if older else ()), *open_log(model, model.record.cluster_id)]
 
 
 def log_end(model: Model) -> int:
-    """Return the current cluster's newest revision in the change log, stored or not, or 0."""
+    """Return the current cluster's newest revision in the change log, stored or in memory, or 0."""
     log_reader = model.follower
     tail = log_reader.tail if log_reader.cluster_id == model.record.cluster_id else None
     newest_in_memory = tail.last if tail else 0

@@ -155,6 +155,7 @@ def electing(model: Model, now: float) -> bool:
     """
     config = voters(model.record)
     answering = sum(fresh_view(model, member, now) is not None for member in config)
+    # `quorum_watch` is set once the loss of quorum is confirmed.
     return model.quorum_watch is None and has_quorum(answering, len(config))
 
 
@@ -167,6 +168,7 @@ def probed_recently(model: Model, member: Member, now: float) -> bool:
 
 
 def _outdated(model: Model, view: MemberView, now: float) -> bool:
+    """Return whether the member's last successful probe is too old to rely on."""
     return now - view.latest_at > FRESH_INTERVALS * model.settings.probe_interval
 
 
@@ -181,7 +183,7 @@ def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
 
 
 def serves_others(member: Member, health: Assessment) -> bool:
-    """Return whether `member` is one of the serving voters.
+    """Return whether `member` serves, as its own probe shows or because the others follow it.
 
     The leader counts even if it does not answer the scheduler.  Its followers would have elected
     another leader if it did not answer them.

@@ -67,8 +67,11 @@ def _agents_of_members(model: Model) -> set[str]:
 
 
 def returned_data(model: Model, now: float) -> tuple[str, ...]:
-    """Return the lost members whose volumes have reappeared, and take the room a restore needs."""
-    # These members date from before the record was lost, so only their offered volumes show them.
+    """Return the members of a lost cluster whose volumes have reappeared and block its restore.
+
+    Those volumes occupy the capacity that the restored member needs.
+    """
+    # `earlier_members` are known only from offered volumes, because their record was lost.
     if model.restore_view.earlier_members and not model.record.members:
         return tuple(sorted(model.restore_view.earlier_members))
     intact = {member.name for member in model.record.lost_members if not member.data_gone}

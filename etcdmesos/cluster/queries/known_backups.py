@@ -21,10 +21,10 @@ from etcdmesos.cluster.state.target_notes import notes_of
 
 
 def missing_backups(model: Model) -> str:
-    """Return a message if the target no longer lists the newest known backup, or "".
+    """Return a message if the backup target no longer lists the newest known backup, or "".
 
-    Such a target counts as unreadable, not as empty, until the backup returns.  A new backup that
-    is taken with a quorum also ends this, because it has all the writes of the missing one.
+    The target then counts as unreadable, not as empty.  It does so until that backup returns, or a
+    new one is taken with a quorum, which has all the writes of the missing one.
     """
     catalogue = model.backups.catalogue
     if catalogue is None:
@@ -38,6 +38,7 @@ def missing_backups(model: Model) -> str:
 
 def newest_with_quorum(model: Model) -> str:
     """Return the name of the newest listed backup that was taken with a quorum, or "" if none."""
+    # `survivor` marks a backup that was taken from a member without a quorum.
     return next((backup.name for backup in backups(model) if not backup.survivor), "")
 
 

@@ -124,9 +124,9 @@ def _executor_hash(artifacts: Artifacts) -> str:
 
 
 def foreign_volume_role(member: Member, settings: Settings) -> str:
-    """Return the role of the member's volume if Mesos does not offer it to this scheduler.
+    """Return the Mesos role of the member's volume if this scheduler's role cannot use it.
 
-    The result is "" if the volume is offered, or if its role is unknown.
+    The result is "" if the volume is usable, or if its role is unknown.
     """
     role = member.launch_config.get(ROLE, "") if member.volume else ""
     return "" if role_can_use(settings.role, role) else role
@@ -165,7 +165,7 @@ def _describe_change(name: str, old: str, new: str) -> str:
 
 
 def _violated_constraint(model: Model, member: Member) -> str:
-    """Return a placement constraint that the member's agent violates on its own, or ""."""
+    """Return a constraint that the member's agent violates wherever the others run, or ""."""
     no_other_members = ()
     violated = first_violated(
         model.settings.constraints, member, no_other_members, more_to_come=True

@@ -19,8 +19,8 @@ def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Membe
 
     def sort_key(member: Member) -> tuple[int, bool, int, int]:
         zone_size = zone_sizes[member.region, member.zone]
-        # Leaving because the whole cluster moves is less urgent.  A move can wait, and a move-out
-        # also marks the members that have just joined.
+        # A member that leaves only because the whole cluster moves into or out of Mesos can wait.
+        # A move out marks even the members that have just joined.
         if member.leaves_individually:
             rank = 0
         elif member.leaving:

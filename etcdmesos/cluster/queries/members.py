@@ -134,7 +134,7 @@ def only_learners(model: Model) -> tuple[Member, ...]:
 
 
 def only_learners_reason(learners: Iterable[Member]) -> Reason:
-    """Explain why a reseed from `learners` needs the operator's request."""
+    """Explain that only `learners` survive, which may lack data, so a reseed needs the operator."""
     return Reason(Code.ONLY_LEARNERS_LEFT, members=tuple(member.name for member in learners))
 
 

@@ -23,9 +23,9 @@ def found_no_data(status: TaskStatus) -> bool:
 
 
 def data_search_of(model: Model, member: Member) -> DataSearch:
-    """Return the times of the last and the next search for the member's missing data.
+    """Return when the member's agent was last checked for its missing data, and when to retry.
 
-    The first search is due shortly after this scheduler has subscribed to the master.
+    The first check is due shortly after this scheduler has subscribed to the master.
     """
     since = model.mesos.subscribed_at
     return model.data_searches.get(member.name) or DataSearch(
@@ -48,7 +48,7 @@ def just_found_no_data(model: Model, member: Member, now: float) -> bool:
 
 
 def sandbox_check_of(model: Model, member: Member) -> SandboxCheck | None:
-    """Return the check of the member's sandbox since its last task exited, or None."""
+    """Return the request to list the sandbox of the member's exited task, or None if not sent."""
     return model.sandbox_checks.get(member.tasks[-1].id)
 
 
@@ -59,10 +59,10 @@ def sandbox_shows_data(model: Model, member: Member) -> bool:
 
 
 def lost_data_while_others_serve(model: Model, member: Member, now: float) -> bool:
-    """Return whether the agent has just shown no data, and a quorum has committed a write since.
+    """Return whether the member's data was just found missing, and a quorum has committed since.
 
-    When a majority dies at once, Mesos reports the exits one by one.  Without that write, the first
-    report would start a removal in a cluster that has already lost its quorum.
+    When a majority dies at once, Mesos reports the exits one by one.  Requiring a later commit
+    keeps the first report from starting a removal in a cluster that has already lost its quorum.
     """
     check = sandbox_check_of(model, member)
     committed_at = model.write_probe.committed_at

@@ -19,7 +19,7 @@ Versions = Mapping[str, Version]
 
 
 def auth_enabled(model: Model) -> bool:
-    """Return whether etcd gave this scheduler a token, or rejected a request without one."""
+    """Return whether etcd's authentication is on: it issued a token, or denied a request."""
     listing = model.membership.member_list
     return bool(model.write_probe.user_token or (listing is not None and listing.refusal))
 

@@ -23,7 +23,7 @@ def awaits(record: Record, origin: Origin) -> bool:
 
 def is_half_rebuilt(record: Record) -> bool:
     """Return whether the rebuild of a lost record has found data, but added no members yet."""
-    # A rebuild lists each copy that it finds as the data of a former member.
+    # A rebuild first saves each data directory that it finds as a former member's (`leftovers`).
     return bool(record.leftovers) and awaits(record, Origin.ESTABLISHED) and not record.uninstalling
 
 

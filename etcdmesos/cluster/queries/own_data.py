@@ -146,7 +146,7 @@ def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
 
 
 def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reason, float]:
-    """Return the reason and the deadline of the wait for `members`."""
+    """Describe the wait for `members` to restart with their data: its reason and its deadline."""
     members = tuple(members)
     until = min(awaited_until(model, member, now) for member in members)
     if (blocker := restart_blocker(model, now)) is not None:
@@ -198,10 +198,11 @@ def missing_etcd_blocker(model: Model, now: float) -> Reason | None:
 
 @memoised
 def quorum_missing(model: Model, now: float) -> bool:
-    """Return whether the cluster has no quorum.
+    """Return whether the cluster has no quorum that clients can use.
 
-    That includes the time in which a seed or restarted members do not serve yet.
+    That includes the time until a reseeded, restored or restarted cluster serves.
     """
+    # A new cluster is still starting, or expired certificates keep all clients out.
     if seed_of(model.record) is not None or locked_out(model, now):
         return True
     if quorum_impossible(configurations(model.record), dead_names(model), held=frozenset()):

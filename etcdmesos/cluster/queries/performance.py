@@ -51,7 +51,10 @@ _ALL_KEEP_UP = Performance()
 def compare_members(
     views: Mapping[str, MemberView], voters: int, stuck_after: float
 ) -> Performance:
-    """Judge the voters that answer, from their `views` by name.  `voters` includes the others."""
+    """Return which voters are stuck or slow, compared with their peers.
+
+    `views` has the probe results of the voters that answer, by name.  `voters` counts all voters.
+    """
     if not any(map(_shows_symptom, views.values())):
         return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step
     stalling = tuple(name for name, view in views.items() if _disk_stalls(view))
@@ -79,6 +82,7 @@ def compare_members(
 
 
 def _shows_symptom(view: MemberView) -> bool:
+    """Return whether the member shows any sign of being stuck or slow."""
     disk = view.disk
     return view.stalled_since is not None or view.responses.slow or disk.slow or disk.stalls
 

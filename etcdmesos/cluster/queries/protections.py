@@ -42,7 +42,7 @@ def _merged(recorded: Protections, settings: Settings) -> Protections:
 
 
 def reseed_timeout(model: Model) -> float:
-    """Return the -reseed-timeout that is in force."""
+    """Return the longer of this scheduler's -reseed-timeout and the one saved in the record."""
     return in_force(model).reseed_timeout or model.settings.reseed_timeout
 
 
@@ -79,11 +79,11 @@ def with_protections(record: Record, model: Model) -> Record:
 
 @memoised
 def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protections, float]:
-    """Return the safest backup and reseed settings in `manifests`, and a Unix time.
+    """Return the safest backup and reseed settings in `manifests`, and when they were last reset.
 
-    At that time an operator last accepted weaker settings, so earlier manifests are ignored.  All
-    later ones are merged, because a scheduler with weak flags and no record may have written the
-    newest.
+    An operator resets them by accepting weaker settings, so manifests from before that Unix time
+    are ignored.  All later ones are merged, because a scheduler with weak flags and no record may
+    have written the newest.
     """
     # groupby() skips consecutive duplicates.
     parsed = [from_manifest(stored) for stored, _ in groupby(m.protections for m in manifests)]
@@ -93,7 +93,7 @@ def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protecti
 
 
 def target_has_protections(model: Model) -> bool:
-    """Return whether the manifests hold the backup and reseed settings that are in force.
+    """Return whether the backups' manifests have the current backup and reseed settings.
 
     If so, a lost record gets these settings back when it is rebuilt from the backups.
     """

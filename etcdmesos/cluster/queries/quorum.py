@@ -56,7 +56,7 @@ A voter that the scheduler did not add is named "member <etcd ID>".
 
 @memoised
 def configurations(record: Record) -> tuple[Configuration, ...]:
-    """Return every configuration that may be in effect: before and after the pending change.
+    """Return each set of voters that etcd may be using: before and after a pending change.
 
     Changes that an operator made after the member list was last read are unknown.
     """
@@ -73,7 +73,8 @@ def _foreign_name(member_id: str) -> str:
 def _before_and_after(
     voting: Configuration, change: MembershipChange | None
 ) -> Iterable[Configuration]:
-    """Return the voters before and after `change`.  `voting` is either of these two sets."""
+    """Return the voters before and after `change`, which `voting` may or may not reflect."""
+    # A member is added as a learner, so the voters stay the same.
     if change is None or change.kind is ChangeKind.ADD:
         return (voting,)
     subject = {change.member or _foreign_name(change.id)}
@@ -85,12 +86,15 @@ def _before_and_after(
 def quorum_impossible(
     possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
 ) -> bool:
-    """Return whether no configuration has a quorum of voters that are neither dead nor held."""
+    """Return whether every `possible` set of voters has too few left for a quorum.
+
+    `dead` members have exited, and `held` members have their etcd kept stopped.
+    """
     return all(not has_quorum(len(config - dead - held), len(config)) for config in possible)
 
 
 def may_still_serve(
     possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
 ) -> tuple[str, ...]:
-    """Return the names of the voters that are neither dead nor held, sorted."""
+    """Return the sorted names of the voters that are neither dead nor held (kept stopped)."""
     return tuple(sorted(frozenset().union(*possible) - dead - held))

@@ -73,7 +73,7 @@ def _current_statuses(model: Model, now: float) -> Iterator[tuple[MemberView, Me
 
 
 def _mesos_reports_quorum(model: Model) -> bool:
-    """Return whether Mesos reports a quorum of any configuration as running and healthy."""
+    """Return whether Mesos reports a quorum of any possible set of voters as healthy."""
     # Until a member has answered a probe, a starting task counts as healthy: it may already serve
     # while its TASK_RUNNING is in transit.  After a loss of quorum, only TASK_RUNNING counts.
     never_answered = not (model.record.cluster_id or model.record.quorum_lost_at)

@@ -42,7 +42,10 @@ def reports_state(model: Model, member: Member, *states: ExecutorState) -> bool:
 
 
 def held_names(model: Model) -> frozenset[str]:
-    """Return the members that have confirmed that they do not vote in the old cluster."""
+    """Return the members that have confirmed that they no longer vote in the old cluster.
+
+    Their etcd is kept stopped (held) for a reseed, or is starting the new cluster.
+    """
     return frozenset(m.name for m in model.record.members if reports_state(model, m, *NOT_VOTING))
 
 
@@ -79,18 +82,19 @@ def is_released(model: Model, member: Member) -> bool:
 
 
 def reseed_pending(model: Model) -> bool:
-    """Return whether the saved reseed has work left, other than releasing unreachable members."""
+    """Return whether the reseed has work left, other than letting unreachable members restart."""
     reseed = model.record.reseed
     if reseed is None:
         return False
     if reseed.stage is not ReseedStage.RELEASING:
         return True
+    # The reseed was abandoned.  Each member must be told that its etcd may run again.
     reachable = {member.name for member in reachable_members(model)}
     return any(member.name in reachable for member in not_released(model))
 
 
 def seed_of(record: Record) -> Member | None:
-    """Return the member that was told to start the new cluster, or None."""
+    """Return the seed: the member told to start a reseed's or restore's new cluster, or None."""
     reseed, restore = record.reseed, record.restore
     if reseed is not None and reseed.stage is ReseedStage.SEEDING:
         return record.member(reseed.seed)
@@ -110,7 +114,7 @@ def seed_restarted(record: Record) -> bool:
 
 
 def seed_started(model: Model, seed: Member) -> bool:
-    """Return whether the seed's etcd was started on the restored data."""
+    """Return whether the new cluster's first member has started etcd on the restored data."""
     return seed_restarted(model.record) or reports_state(model, seed, ExecutorState.SEEDED)
 
 
@@ -123,7 +127,7 @@ def command_fields(model: Model, member: Member) -> dict[str, Any]:
 
 
 def needs_snapshot(model: Model, member: Member) -> bool:
-    """Return whether the member has yet to try saving a snapshot, and its etcd is not silent."""
+    """Return whether the member has yet to try a snapshot for the reseed, and is not silent."""
     report = report_of(model, member)
     already_tried = report is not None and (
         report.snapshot is not None or command_failure(report, orders.TakeSnapshot)
@@ -132,7 +136,7 @@ def needs_snapshot(model: Model, member: Member) -> bool:
 
 
 def awaiting_snapshot(model: Model) -> tuple[Member, ...]:
-    """Return the reachable members that have yet to try saving a snapshot."""
+    """Return the reachable members that have yet to try saving a snapshot for the reseed."""
     return tuple(member for member in reachable_members(model) if needs_snapshot(model, member))
 
 

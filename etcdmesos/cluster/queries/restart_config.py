@@ -28,6 +28,7 @@ OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 
 def restart_requested(member: Member) -> bool:
     """Return whether the operator or a rollout wants `member` restarted with the current flags."""
+    # `renewal` is the reason for a planned restart.  An expired certificate is not a request.
     return member.renewal not in ("", BY_EXPIRY)
 
 
@@ -47,7 +48,7 @@ def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
 
 
 def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
-    """Return the programs for restarting a member that the quorum needs.
+    """Return the programs for restarting `member` when the others have no quorum without it.
 
     The result is None if every available etcd could change the data irreversibly.
     """
@@ -59,6 +60,7 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
     current_fits_data = data_version_blocker(model) is None
     if current_fits_data and (restart_requested(member) or rollout_is_being_undone):
         return current  # the operator wants this member updated or rolled back
+    # `kept` has the programs of the scheduler's earlier starts.
     for artifacts in (current, from_flags, *from_flags.kept):
         if _ran_same_etcd(member, artifacts):
             return artifacts

@@ -39,7 +39,10 @@ class Candidate:
     """The member is a learner."""
 
     def rank(self, among: Iterable[Candidate]) -> tuple[int, bool, int, int]:
-        """Return the candidate's sort key.  The best candidate has the smallest key."""
+        """Return the sort key for choosing whose data a reseed uses.  The smallest key is best.
+
+        The newest raft log wins.  Ties go to a voter, then to the newest snapshot.
+        """
         snapshot = self.snapshot
         applied, revision = (snapshot.applied_index, snapshot.revision) if snapshot else (0, 0)
         newer_logs = sum(other.position.ahead_of(self.position) for other in among)
@@ -47,7 +50,7 @@ class Candidate:
 
 
 def candidates(model: Model) -> list[Candidate]:
-    """Return the members that can still become the seed, best first.
+    """Return the members that could start the current reseed's new cluster, best first.
 
     A corrupt member's data is used only if the operator names that member.  If a backup will
     replace the data, corruption does not matter.
@@ -68,7 +71,10 @@ def candidates(model: Model) -> list[Candidate]:
 
 
 def candidate_of(model: Model, member: Member) -> Candidate | None:
-    """Return `member` as a seed candidate if it is stopped with this cluster's data, or None."""
+    """Describe the data that the current reseed would get by starting from `member`.
+
+    Return None unless the member's etcd is stopped, and its data is not another cluster's.
+    """
     reseed, report = model.record.reseed, report_of(model, member)
     if reseed is None or report is None or report.standing not in STOPPED:
         return None
@@ -78,7 +84,7 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
 
 
 def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) -> Candidate:
-    """Build the seed candidate for a stopped member from its executor's `report`."""
+    """Describe the data that a reseed would get from a stopped member, given its `report`."""
     snapshot, point = report.snapshot, reseed.backup_to_fetch
     if point is not None:
         # The backup replaces the data, so prefer a member that has already fetched it.
@@ -90,6 +96,7 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         # operator has named this member, so do without them.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
     complete = snapshot is not None and snapshot.covers_index(position.last_index)
+    # A rollback first saves the member's own data, so that it can be undone.
     if (
         reseed.undo_pending
         and snapshot is not None
@@ -99,6 +106,7 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
     return Candidate(
         member=member,
         position=position,
+        # `extended` is the snapshot plus the newer writes from the change log.
         snapshot=(report.extended or snapshot) if complete else None,
         own_revision=snapshot.committed_revision if snapshot is not None else 0,
         learner=learner,

@@ -75,7 +75,10 @@ def member_name(task_id: str) -> str:
 
 
 def generations(model: Model) -> Iterator[tuple[str, int]]:
-    """Yield (name, generation) for each executor's report, and for the newest backup."""
+    """Yield (task ID or backup name, generation) for each executor and the newest backup.
+
+    The generation numbers the clusters: each bootstrap, reseed and restore raises it.
+    """
     for reports in (model.copies, model.reports):
         yield from ((task_id, report.generation) for task_id, report in reports.items())
     if (newest := installation(model).newest) is not None:

@@ -40,6 +40,7 @@ def configured_tls_mode(settings: Settings) -> str:
 def with_launch_tls(member: Member, record: Record, settings: Settings) -> Member:
     """Return the new `member` with a TLS mode in which all other members can reach it."""
     tls = launch_tls_mode(record, settings)
+    # `certified` means that a member with http URLs has a certificate too.
     return evolve(member, scheme="https" if tls == ONLY else "http", certified=tls == OPTIONAL)
 
 
@@ -61,6 +62,7 @@ def with_usable_tls(record: Record, settings: Settings) -> Record:
     """
 
     def adjusted(member: Member) -> Member:
+        """Return `member`, marked `certified` only if both it and this scheduler can use TLS."""
         mode = member.launch_config.get("tls")
         has_certificate = member.certified or (member.scheme == "http" and mode == OPTIONAL)
         return evolve(member, certified=has_certificate and settings.tls is not None)

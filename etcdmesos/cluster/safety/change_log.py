@@ -22,7 +22,7 @@ NOT_RESTORED = "a backup with the change log"
 
 
 def applies(model: Model, member: Member) -> bool:
-    """Return whether the change log may be added to the snapshot of `member`.
+    """Return whether a reseed may add the change log's writes to the snapshot of `member`.
 
     A corrupt member is excluded, because it may count its revisions differently.
     """
@@ -40,7 +40,10 @@ def followed(model: Model) -> bool:
 
 
 def last_search(model: Model) -> LogSearch | None:
-    """Return this scheduler's last search of the change log in the current reseed, or None."""
+    """Return the result of looking in the change log for writes that the survivors lack.
+
+    Return None unless this scheduler has looked during the current reseed.
+    """
     search, reseed = model.log_search, model.record.reseed
     if search is None or reseed is None:
         return None
@@ -48,19 +51,20 @@ def last_search(model: Model) -> LogSearch | None:
 
 
 def failed_search(model: Model) -> LogSearch | None:
-    """Return the last reseed's change log search, if it failed and the reseed was abandoned."""
+    """Return the failed read of the change log in the last, abandoned reseed, or None."""
     search, record = model.log_search, model.record
     abandoned = record.reseed is None or record.reseed.stage is ReseedStage.RELEASING
     if search is None or not (search.failure and abandoned and record.reseed_failures):
         return None
-    # Abandoning a reseed increases the generation, so the search was made in the one before.
+    # Abandoning a reseed increases the generation, so the log was read in the one before.
     return search if search.attempt == (record.epoch, record.attempted_generation - 1) else None
 
 
 def search_for(model: Model, member: Member) -> LogSearch | None:
-    """Return the last change log search if it began where the member's snapshot ends, or None."""
+    """Return how far the change log reaches past the member's snapshot, or None if not known."""
     search = last_search(model)
     candidate = candidate_of(model, member)
+    # The last lookup counts only if it began at the revision of this member's snapshot.
     if search and candidate and search.continuation.after == candidate.own_revision:
         return search
     return None
@@ -73,18 +77,19 @@ def last_revision(model: Model) -> int:
 
 
 def is_complete(model: Model, search: LogSearch) -> bool:
-    """Return whether `search` has found all the newer writes that the change log has."""
+    """Return whether `search`, a lookup of the writes after a snapshot, covered the whole log."""
     target_was_read = search.continuation.stored
     if target_was_read:
         return True
-    # Only memory was searched.  That is enough if the search reached the known end of the log.
+    # Only memory was searched.  That is enough if this scheduler kept the log up to date, and the
+    # last revision found is the log's known end.
     return followed(model) and search.continuation.last >= last_revision(model)
 
 
 def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
-    """Return whether `backup` with the log is better than the member's snapshot at `revision`.
+    """Return whether a reseed should use `backup` plus the change log, not the member's snapshot.
 
-    The caller has already found that the backup alone is not newer.
+    The snapshot is at `revision`.  The caller has already found that the backup alone is not newer.
     """
     reseed = model.record.reseed
     search = search_for(model, member)  # how far the log can extend the member's snapshot
@@ -113,7 +118,7 @@ def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
 
 
 def damaged_segments(model: Model) -> tuple[str, ...]:
-    """Return the log segments that the attempt has found damaged or missing."""
+    """Return the change log segments that the current reseed has found damaged or missing."""
     reseed = model.record.reseed
     if reseed is None:
         return ()
@@ -121,12 +126,13 @@ def damaged_segments(model: Model) -> tuple[str, ...]:
 
 
 def fault(model: Model, seed: Member) -> str:
-    """Describe why `seed` may lack a part of the change log, or return "" if it lacks nothing."""
+    """Describe why the new cluster's first member may lack writes of the change log, or ""."""
     reseed, search = model.record.reseed, search_for(model, seed)
     assert reseed is not None
     faults = [f"{name} {reseed.failures[name]}" for name in damaged_segments(model)]
     if reseed.point is not None:  # the seed restores a backup instead of its own data
         return "; ".join(filter(None, [*faults, reseed.point.caveat]))
+    # These keys mean that the log could not be added to a member's snapshot, or to a backup.
     failed = (name for name in (NOT_EXTENDED, NOT_RESTORED) if name in reseed.failures)
     faults += (f"{name} {reseed.failures[name]}" for name in failed)
     if search is not None and not is_complete(model, search):

@@ -69,7 +69,7 @@ def _interrupts_plain_clients(model: Model, member: Member, now: float) -> bool:
 
 
 def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
-    """Return why this scheduler could not start an expired member again, or None."""
+    """Return why this scheduler could not restart a member with expired certificates, or None."""
     tls, view = model.settings.tls, certificate_view(model, member)
     if view is not None and abs(view.clock_offset) >= CLOCK_SKEW_SECONDS:
         return Reason(Code.CLOCKS_DIFFER, member=member.name, seconds=abs(view.clock_offset))

@@ -116,21 +116,22 @@ from etcdmesos.protocol.member_spec import Down
 
 
 def permit(model: Model, act: Act, now: float) -> Verdict:
-    """Decide whether `act` may be carried out at `now`."""
+    """Decide whether `act`, such as killing a task or deleting data, is safe at `now`."""
     if (reason := readiness_blocker(model)) is not None:
         return Wait(reason)
+    # A closed cluster is read-only while it moves to another data centre.
     if closed(model) and isinstance(act, _NOT_WHILE_CLOSED):
         return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=Operation.CLOSURE.value))
     return _RULES[type(act)](model, act, now)
 
 
 def allows(model: Model, act: Act, now: float) -> bool:
-    """Return whether the gate grants `act`."""
+    """Return whether the safety rules allow `act`, such as killing a task, at `now`."""
     return isinstance(permit(model, act, now), Granted)
 
 
 def blocker(model: Model, act: Act, now: float) -> Reason | None:
-    """Return why `act` must wait, or None if the gate grants it."""
+    """Return why the safety rules make `act` wait, or None if they allow it."""
     verdict = permit(model, act, now)
     return verdict.reason if isinstance(verdict, Wait) else None
 
@@ -152,7 +153,7 @@ def _grant_unless(reason: Reason | None) -> Verdict:
 
 
 def _grant_if(decided: bool) -> Verdict:
-    """Grant an act that follows from an earlier decision, if that decision was made."""
+    """Grant an act if its precondition `decided` holds, or else wait with a generic reason."""
     return Granted() if decided else Wait(Reason(Code.NOT_DECIDED))
 
 
@@ -304,7 +305,7 @@ def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Ve
 
 
 def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Verdict:
-    """Grant closing the cluster for a move if a quorum serves and no operation is in progress."""
+    """Grant making the cluster read-only for a move if it serves and no operation is running."""
     for operation in Operation:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
@@ -312,15 +313,15 @@ def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Ver
 
 
 def _may_raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
-    """Grant stopping all writes if the cluster is being closed for a move, and not reopened."""
+    """Grant stopping all writes if the operator has run `close`, and has not run `reopen` since."""
     return _grant_if(model.record.closure is not None and not model.record.closure.reopening)
 
 
 def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: float) -> Verdict:
-    """Grant disarming the alarm that stopped all writes when a cluster was closed for a move.
+    """Grant disarming the alarm that made a cluster read-only for a move.
 
-    The closure must be in the record, unless the alarm is another cluster's.  A restored cluster
-    inherits such an alarm with the snapshot of a closed cluster.
+    For this cluster's own alarm, the record must have the operator's `close`.  Another cluster's
+    alarm needs no such entry: a restored cluster has only inherited it with the snapshot.
     """
     of_other_cluster = act.alarm != closing_alarm(model.record.cluster_id)
     return _grant_if(
@@ -346,8 +347,9 @@ def _may_begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdic
 
 
 def _may_hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
-    """Grant stopping a member's etcd if the reseed's stage needs that.  The seed keeps running."""
+    """Grant stopping a member's etcd for a reseed, unless that member starts the new cluster."""
     reseed = model.record.reseed
+    # etcd runs while the first snapshots are taken, and after the reseed is abandoned.
     stages_without_hold = (ReseedStage.MEASURING, ReseedStage.RELEASING)
     members_must_stop = reseed is not None and reseed.stage not in stages_without_hold
     return _grant_if(members_must_stop and act.member != seed_of(model.record))
@@ -358,7 +360,7 @@ def _may_delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) ->
     healthy_long_enough = (
         model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
     )
-    only_lists_files = not act.before  # `before` is a generation, and none is below 0
+    only_lists_files = not act.before  # the act deletes the generations below `before`
     return _grant_if(model.record.reseed is None and (healthy_long_enough or only_lists_files))
 
 
@@ -509,7 +511,7 @@ ALARM_RETRY_SECONDS = 5.0
 
 
 def stop_writes(context: Context, via_member: Member) -> Context:
-    """Raise the etcd alarm that stops all writes while the cluster is closed for a move.
+    """Raise the etcd alarm that makes the cluster read-only while it is moved elsewhere.
 
     The request goes to `via_member`, which also reports its revision.
     """
@@ -521,7 +523,7 @@ def stop_writes(context: Context, via_member: Member) -> Context:
 
 
 def allow_writes(context: Context, alarm: Alarm, via_member: Member) -> Context:
-    """Disarm the etcd alarm that stopped all writes when a cluster was closed for a move.
+    """Disarm the etcd alarm that made a cluster read-only for a move.
 
     The request goes to `via_member`, and takes effect on all members.
     """
@@ -563,7 +565,7 @@ def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:
 
 
 def hold_command(model: Model, member: Member, now: float) -> orders.Order | None:
-    """Return the command that stops the etcd of `member`, or None if it is not granted."""
+    """Return the command that keeps the member's etcd stopped for a reseed, or None if unsafe."""
     reseed = model.record.reseed
     if reseed is None or not allows(model, acts.HoldMember(member), now):
         return None
@@ -645,14 +647,17 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
 
 
 def _belongs_to(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
-    """Return whether `resource` is reserved for `claim`.  A volume counts only if `with_data`."""
+    """Return whether `resource` is reserved for the member in `claim`.
+
+    That member's volume counts only if `with_data` is set.
+    """
     if volume_id(resource):
         return with_data and volume_id(resource) == claim.volume_id
     return claim_of(resource) == claim
 
 
 def delete_backup(context: Context, name: str) -> Context:
-    """Delete the backup `name` at the target."""
+    """Delete the backup `name` from the backup target, if the safety rules allow that."""
     if not allows(context.model, acts.DeleteOldBackup(name), context.now):
         return context
     return context.ask(c.DeleteBackup(name=name))

@@ -17,10 +17,10 @@ from etcdmesos.cluster.state.model import Model
 
 
 def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False) -> Wait | None:
-    """Wait for a fresh search for the members' missing data, or return None if none is needed.
+    """Return a Wait until the agents are checked again for members' missing data, or None.
 
-    Each search needs an offer from the member's agent.  The agent gets -reseed-timeout to make one,
-    or only a short time if the operator has requested the recovery.
+    Each check is a task, so it needs an offer from the member's agent.  The agent gets
+    -reseed-timeout to make one, or only a short time if the operator has requested the recovery.
     """
     members = model.record.members
     if looking := tuple(member.name for member in members if is_searching_for_data(model, member)):
@@ -43,13 +43,12 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
 
 
 def _search_deadline(model: Model, due_at: float, timeout: float) -> float:
-    """Return until when to wait for a search for missing data that became due at `due_at`."""
+    """Return until when to wait for a task, due at `due_at`, that looks for missing data."""
     declared_dead = due_at == -math.inf
     if declared_dead:
         return due_at  # do not wait at all
-    # A search may be overdue only because a pause, a restore or an earlier stage did not allow it.
-    # The agent then still gets the time to make an offer.
-    # Searching has been allowed since the current phase, or the reseed's current stage, began.
+    # A pause, a restore or an earlier stage of the reseed may have delayed the task.  So the agent
+    # also gets time to make an offer after the current phase or stage has begun.
     allowed_since = max(model.phase_since, model.reseed_view.since)
     offer_timeout = model.settings.elsewhere
     return max(due_at + timeout, allowed_since + offer_timeout)

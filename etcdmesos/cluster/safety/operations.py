@@ -51,9 +51,9 @@ def operation_blocker(model: Model, operation: Operation, now: float) -> Reason 
 
 
 def closed(model: Model) -> bool:
-    """Return whether the cluster is closed for a move to another data centre, or being closed.
+    """Return whether the cluster is, or is being made, read-only for a move to another site.
 
-    While it reopens, it counts as closed until the mark at the backup target is removed.
+    During `reopen`, that holds until the "closed" marker is removed from the backup target.
     """
     closure = model.record.closure
     return closure is not None and closure.stage is not ClosureStage.RESUMING

@@ -169,13 +169,17 @@ def is_abandoned(model: Model, backup: str) -> bool:
 
 
 def wait_for_target(model: Model, now: float) -> Wait | None:
-    """Return the wait for the first list of backups, or None when that wait is over."""
+    """Return a Wait while a new cluster must wait for the backups to be listed, or None.
+
+    The list may show an earlier cluster with this name.  The wait is shorter once a read has
+    failed.
+    """
     view, since = model.backups, model.endings.reading_since
     if model.settings.backups is None or view.catalogue is not None:
         return None
-    seconds = FAILING_TARGET if view.failures else SLOW_TARGET
-    until = (now if since is None else since) + seconds
-    reason = Reason(Code.CHECKING_FOR_BACKUPS, seconds=seconds, said=view.failure)
+    timeout = FAILING_TARGET if view.failures else SLOW_TARGET
+    until = (now if since is None else since) + timeout
+    reason = Reason(Code.CHECKING_FOR_BACKUPS, seconds=timeout, said=view.failure)
     return Wait(reason, until) if now < until else None
 
 

@@ -181,10 +181,10 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
 
 
 def _policy_unknown(model: Model) -> Reason | None:
-    """Return a blocker until a rebuilt record has the reseed policy from the target, or None.
+    """Block an automatic reseed while a rebuilt record has yet to learn its reseed policy.
 
     The lost record may have forbidden an automatic reseed.  The manifests of the backups have a
-    copy of its policy.
+    copy of its policy.  Return None once they have been read, or if there is no backup target.
     """
     view = model.backups
     if model.settings.backups is None or not notes_of(model.record).backups_unknown:
@@ -312,10 +312,11 @@ def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, 
 
 
 def may_stop_old_cluster(model: Model) -> Verdict:
-    """Decide whether the old cluster counts as stopped, so that a seed may start.
+    """Decide whether the old cluster counts as stopped, so that a reseed may start the new one.
 
-    The grant is marked `unproven` if unreachable members could still serve as a second cluster.
-    The seed of a failed attempt could too, until it confirms that it has stopped.
+    The grant is marked `unproven` if unreachable members could still serve as a second cluster.  So
+    could a member on which this reseed tried and failed to start a cluster (a failed seed), until
+    it confirms that it has stopped.
     """
     reseed = model.record.reseed
     assert reseed is not None
@@ -405,7 +406,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
 
 
 def _first_revision(model: Model) -> int:
-    """Return the revision at which the seed starts."""
+    """Return the revision at which the new cluster of the current reseed or restore starts."""
     reseed, restore = model.record.reseed, model.record.restore
     if reseed is not None and reseed.chosen is not None:
         return reseed.chosen.revision + reseed.chosen.bump

@@ -31,7 +31,11 @@ _THE_LOG = "the change log"
 
 
 def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """Grant the seed if no reachable copy is newer, or the operator has named the source."""
+    """Decide whether a reseed may start its new cluster from the snapshot in `act`.
+
+    No reachable member, backup or change log may have newer data, unless the operator has named the
+    source.
+    """
     reseed = _reseed(model)
     if reseed.cluster_was_serving:
         # A rollback is meant to use older data.  It only waits for the backup that can undo it.
@@ -75,14 +79,17 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
 
 
 def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
-    """Wait for another search for the members' missing data, which may be newer than the seed."""
+    """Delay the reseed until the agents are checked again for missing data, or return None.
+
+    That data may be newer than the snapshot that the reseed would use.
+    """
     if _reseed(model).by_operator:
         return wait_for_data_search(model, now, by_operator=True)
     return wait_for_more_data(model, now) or wait_for_data_search(model, now)
 
 
 def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
-    """Return a blocker if a backup or another member may be newer than the seed, or None."""
+    """Return a blocker if a backup or another member may be newer than `act.snapshot`, or None."""
     by_operator = _reseed(model).by_operator
     if _backups_unknown(model, act.snapshot.committed_revision):
         backups_not_read = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
@@ -98,7 +105,7 @@ def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
 
 
 def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """Grant the seed unless the change log has newer writes that can be added to its snapshot."""
+    """Grant reseeding from `act.snapshot` unless the change log can still add writes to it."""
     reseed = _reseed(model)
     name = act.member.name
     revision = act.snapshot.committed_revision
@@ -107,6 +114,7 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
     search = change_log.search_for(model, act.member)
     if search is None:
         return Wait(Reason(Code.LOG_NOT_READ, member=name))
+    # The log reaches past the snapshot, and adding its writes has not failed yet.
     if search.continuation.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
         return Wait(
             Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.continuation.last)
@@ -138,7 +146,7 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
     if search is None or not search.failure:
         return None
     if change_log.last_revision(model) <= search.continuation.last:
-        return None  # the search failed, but had already found every known revision
+        return None  # reading the log failed, but only after every known revision was found
     return Reason(
         Code.NEWER_COPY_UNREADABLE,
         holder=_THE_LOG,
@@ -182,7 +190,7 @@ def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> 
 
 
 def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
-    """Return the last revision at which `snapshot` is sure to match a copy from raft `term`.
+    """Return the last revision at which `snapshot` surely matches other data from raft `term`.
 
     A leader of a later term may have replaced the snapshot's uncommitted entries.
     """
@@ -190,9 +198,10 @@ def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
 
 
 def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
-    """Grant the seed unless a reachable copy is newer than its snapshot and `backup_revision`.
+    """Grant reseeding from `act.snapshot` unless a reachable copy of the data is newer.
 
-    `backup_revision` is 0 unless a backup is newer than the snapshot.
+    `backup_revision` is the revision of a backup that is newer than the snapshot, or 0.  Copies
+    that are no newer than that backup do not count.
     """
     newer = [
         (revision, holder)
@@ -207,7 +216,10 @@ def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
 
 
 def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
-    """Yield (revision, holder) for each reachable copy with writes that the snapshot lacks."""
+    """Yield (revision, holder) for each reachable holder of writes that `act.snapshot` lacks.
+
+    A holder is a member, a task of no member, the change log, or the cluster's first snapshot.
+    """
     members = (copies.copy_of_member(model, m) for m in reachable_members(model) if m != act.member)
     for copy in (*members, *copies.copies_of_strays(model)):
         if copy.revision > act.snapshot.revision:
@@ -230,16 +242,17 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
 
 
 def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
-    """Return the reachable members whose raft logs are more up to date than the seed's log."""
+    """Return the stopped, reachable members whose raft logs are ahead of that of `act.member`."""
     others = filter(None, (candidate_of(model, member) for member in reachable_members(model)))
     return (other for other in others if other.position.ahead_of(act.position))
 
 
 def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
-    """Return whether the last report of `member` proves that the seed has all of its writes."""
+    """Return whether the last report of `member` proves that `act.snapshot` has all its writes."""
     report = last_report(model, member)
     if report is None or report.standing not in STOPPED or not report.commit_index:
-        # Its data was not measured.  Only a seed that this reseed has discarded can be ignored.
+        # Its revision is unknown.  Ignore it only if this reseed has already tried to start the new
+        # cluster on it, and has given that up.
         return member.name in _reseed(model).failed_seeds
     if copies.copy_of_member(model, member).revision > act.snapshot.revision:
         return False
@@ -251,10 +264,10 @@ def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
 
 
 def by_policy(model: Model, reason: Reason, since: float, now: float) -> Verdict:
-    """Apply -reseed-policy to the wait for an unreadable copy that may be newer.
+    """Decide by -reseed-policy how long to wait for unreadable data that may be the newest.
 
     The policy `proven` waits without a deadline.  Otherwise the wait ends -reseed-timeout after
-    `since`.  `reason` says which copy may be newer.
+    `since`.  `reason` says where that data is.
     """
     if in_force(model).proven_reseed:
         return Wait(reason)
@@ -263,7 +276,10 @@ def by_policy(model: Model, reason: Reason, since: float, now: float) -> Verdict
 
 
 def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | None:
-    """Apply -reseed-policy to backups that this scheduler is not configured to read."""
+    """Return a Wait if this scheduler lacks the flags to read the backups, or None.
+
+    The backups may have the newest data.  -reseed-policy says how long to wait from `since`.
+    """
     blocker = backup_flags_blocker(model)
     if blocker is None:
         return None
@@ -272,7 +288,7 @@ def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | No
 
 
 def backups_unreadable(model: Model) -> bool:
-    """Return whether the target, which may have the newest copy, failed to list its backups."""
+    """Return whether the backups could not be listed, or the newest known one is missing."""
     view = model.backups
     failed = model.settings.backups is not None and view.catalogue is None and view.failures > 0
     return failed or bool(missing_backups(model))
@@ -292,5 +308,6 @@ def recently_lost(model: Model, now: float) -> list[Member]:
 
 
 def _reseed(model: Model) -> Reseed:
+    """Return the reseed in progress, which must exist."""
     assert model.record.reseed is not None
     return model.record.reseed

@@ -32,12 +32,16 @@ class Closure:
 
     @property
     def closed_revision(self) -> int:
-        """Return the revision at which to mark the change log as closed, or 0 for no mark."""
+        """Return the last revision of a cluster that was made read-only for a move.
+
+        The change log is marked as ending there.  The result is 0 until writes have stopped, and
+        while the cluster is being reopened.
+        """
         return self.revision if self.stage in (ClosureStage.STORING, ClosureStage.CLOSED) else 0
 
     @property
     def reopening(self) -> bool:
-        """Return whether the closure is being undone, so that clients can write again."""
+        """Return whether the cluster, read-only for a move, is being made writable again."""
         return self.stage in (ClosureStage.UNMARKING, ClosureStage.RESUMING)
 
 

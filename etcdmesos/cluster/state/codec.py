@@ -122,8 +122,8 @@ def decode(data: bytes) -> Record:
 def _fits_schema_4(record: Record, stored: Stored) -> bool:
     """Return whether `record`, whose JSON is `stored`, can be written in schema 4.
 
-    It must use no field of schema 5, and have no text that the migration from schema 4 would
-    mistake for a packed field.
+    It must use no field of schema 5.  Schema 4 encoded some of those fields inside texts, so no
+    text may look like such an encoding either.
     """
     former_members = (*record.lost_members, *(leftover.member for leftover in record.leftovers))
     uses_new_field = (
@@ -187,12 +187,12 @@ def _unpack_member(member: Stored) -> Stored:
 
 
 def _unpack_leftover(leftover: Stored) -> Stored:
-    """Convert the member of a stored leftover from schema 4."""
+    """Convert from schema 4 the entry for a former member whose data is kept."""
     return {**leftover, "member": _unpack_member(leftover["member"])}
 
 
 def _unpack_reseeded(reseed: Stored) -> Stored:
-    """Move the notes that schema 4 kept in a successful reseed's `past` list into fields."""
+    """Migrate a finished reseed from schema 4, which kept some fields as texts in `past`."""
     return _unpack_past(
         reseed,
         log_fault="not recovered: (.*)",
@@ -201,7 +201,7 @@ def _unpack_reseeded(reseed: Stored) -> Stored:
 
 
 def _unpack_restored(restore: Stored) -> Stored:
-    """Move the notes that schema 4 kept in a successful restore's `why` and `past` into fields."""
+    """Migrate a finished restore from schema 4, which kept fields as texts in `why` and `past`."""
     return _unpack_past(
         _unpack_why(restore), former="the former cluster was (.*)", before="backup (.*)"
     )
@@ -252,7 +252,7 @@ def _unpack_why(restore: Stored) -> Stored:
 
 
 def _migrate_from_5(stored: Stored) -> Stored:
-    """Migrate from schema 5, which had no protections.  The next active scheduler adds its own."""
+    """Migrate from schema 5, which saved no backup or reseed settings.  A takeover adds them."""
     return stored
 
 

@@ -28,12 +28,12 @@ class Contender:
         return f"{self.host}, process {self.pid}, admin {self.admin}"
 
     def to_bytes(self) -> bytes:
-        """Return the contender as JSON, for `from_bytes`."""
+        """Return this scheduler's description as JSON, for the other schedulers to read."""
         return json.dumps(asdict(self)).encode()
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Contender | None:
-        """Return the contender that `data` describes, or None if it is unreadable."""
+        """Parse a scheduler's description of itself, or return None if it is unreadable."""
         try:
             stored = json_text.loads(data)
             return cls(

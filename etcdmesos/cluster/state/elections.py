@@ -32,7 +32,7 @@ class TermHistory:
         return evolve(self, highest=term, rises=rises[-(MAX_TERM_RISES + 1) :])
 
     def without_rises(self) -> Self:
-        """Return the history without its elections, which a member's start or exit explains."""
+        """Forget the recent term increases, when a member's start or exit explains them."""
         return evolve(self, rises=())
 
     def is_flapping(self, now: float) -> bool:

@@ -436,12 +436,13 @@ class ChangesFound(Event):
 
     @property
     def after(self) -> int:
-        """Return the snapshot's revision, which matches this event to its command."""
+        """Return the revision after which changes were requested.  It identifies the request."""
         return self.found.after
 
     @property
     def ends(self) -> type[c.Command]:  # type: ignore[override]
         """Return the type of the command that this event answers."""
+        # `stored` means that the backup target was read, and not only the scheduler's memory.
         return c.FindStoredChanges if self.found.stored else c.FindChanges
 
 

@@ -611,7 +611,7 @@ class Model(Stateful):
         return agents_with_kills.union(status.agent_id for status in self.stray_tasks().values())
 
     def stray_tasks(self) -> dict[str, TaskStatus]:
-        """Return the running tasks that belong to no member and no leftover, by task ID."""
+        """Return by ID the running tasks that neither run a member nor keep a former one's data."""
         return {
             task_id: status
             for task_id, status in self.tasks.items()
@@ -619,9 +619,9 @@ class Model(Stateful):
         }
 
     def awaits_copy_report(self, task_id: str, now: float) -> bool:
-        """Return whether the task's executor may still describe its copy of the data.
+        """Return whether the task's executor may yet report which etcd data it has.
 
-        That is so while it runs and has not answered, until the last request has timed out.
+        The wait ends when it answers, stops running, or lets the last request time out.
         """
         requests = self.describe_requests.get(task_id, DescribeRequests())
         status = self.tasks.get(task_id)
@@ -679,11 +679,11 @@ class Context(StepContext[Model]):
         return self.update(record=evolve(self.model.record, **changes))
 
     def update_bootstrap(self, **changes: Any) -> Self:
-        """Return the context with these fields of the bootstrap's view replaced."""
+        """Return the context with these fields of `model.bootstrap` replaced."""
         return self.update(bootstrap=evolve(self.model.bootstrap, **changes))
 
     def update_offer_search(self, **changes: Any) -> Self:
-        """Return the context with these fields of the search for offers replaced."""
+        """Return the context with these fields of `model.offer_search` replaced."""
         return self.update(offer_search=evolve(self.model.offer_search, **changes))
 
     def update_reseed(self, **changes: Any) -> Self:
@@ -692,7 +692,7 @@ class Context(StepContext[Model]):
         return self.update_record(reseed=evolve(self.model.record.reseed, **changes))
 
     def update_move(self, **changes: Any) -> Self:
-        """Return the context with these fields of `record.move` replaced."""
+        """Return the context with these fields of the move into or out of Mesos replaced."""
         assert self.model.record.move is not None
         return self.update_record(move=evolve(self.model.record.move, **changes))
 
@@ -750,6 +750,6 @@ def saved_final_statuses(record: Record) -> dict[str, TaskStatus]:
 
 
 def with_leftovers(context: Context, *leftovers: Leftover) -> Context:
-    """Return the context with these leftovers added to the record, or replaced in it."""
+    """Add or replace these entries in the record's list of former members whose data is kept."""
     record = context.model.record.with_leftovers(*leftovers)
     return context if record is context.model.record else context.update(record=record)

@@ -101,10 +101,11 @@ class AddAttempts:
     """Why the last attempt failed.  It is cleared when a new member is promoted."""
 
     def after_failure(self, reason: Reason, settings: Settings, now: float) -> AddAttempts:
-        """Return the attempts after another failure at `now`.
+        """Return the backoff state after another attempt to add a member has failed at `now`.
 
         The first failure is retried at once.  After that, the delay doubles.
         """
+        # Count from 1 again if the previous failure was long ago.
         failures = self.failures + 1 if now < self.until + settings.retry_most else 1
         wait = exponential_backoff(settings.retry_first, settings.retry_most, failures - 1)
         return AddAttempts(failures=failures, until=now + wait, last_failure=(reason,))

@@ -52,7 +52,10 @@ class Protections:
         )
 
     def merged(self, other: Protections) -> Protections:
-        """Return the safer value of each backup and reseed setting.  A target is never replaced."""
+        """Return the safer value of each backup and reseed setting.
+
+        The backup target of `other` is used only if `self` has none.
+        """
         with_target = self if self.target else other
         retentions = self.retentions
         for new in other.retentions:
@@ -80,12 +83,18 @@ _converter = cattrs.Converter(omit_if_default=True, unstruct_collection_override
 
 
 def manifest_protections(protections: Protections) -> Protections:
-    """Return the protections for a manifest.  They omit the target, as backups can be moved."""
+    """Return the backup and reseed settings to store in a backup's manifest.
+
+    They omit the backup target's address, because backups can be moved.
+    """
     return evolve(protections, target="", s3_endpoint="", keys_unknown=False)
 
 
 def to_manifest(protections: Protections, acknowledged_at: float) -> Mapping[str, Any]:
-    """Return the value of `Manifest.protections`."""
+    """Return the backup and reseed settings as JSON for a backup's manifest.
+
+    `acknowledged_at` is when an operator last accepted weaker settings.
+    """
     return {
         **_converter.unstructure(manifest_protections(protections)),
         "acknowledged_at": acknowledged_at,
@@ -93,9 +102,9 @@ def to_manifest(protections: Protections, acknowledged_at: float) -> Mapping[str
 
 
 def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
-    """Parse `Manifest.protections` into the protections and the time of their acknowledgement.
+    """Parse a manifest's backup and reseed settings, and when weaker ones were last accepted.
 
-    An empty or damaged value protects nothing.
+    An empty or damaged value gives the weakest settings.
     """
     try:
         protections = manifest_protections(_converter.structure(stored, Protections))

@@ -178,7 +178,7 @@ class Member:
     def address(self) -> str:
         """Return the address where the member's task runs.
 
-        Peers still connect to `host` after the address has changed.
+        It differs from `host`, to which peers still connect, if the machine has a new address.
         """
         if self.tasks and self.tasks[-1].new_address and not self.tasks[-1].ended:
             return self.tasks[-1].new_address
@@ -186,7 +186,7 @@ class Member:
 
     @property
     def leaves_individually(self) -> bool:
-        """Return whether the member is to be replaced for a reason other than a cluster move."""
+        """Return whether the member is to be replaced, other than by a move in or out of Mesos."""
         return self.leaving not in ("", BY_MOVE)
 
     @property
@@ -299,17 +299,19 @@ class Leftover:
 
     @property
     def name(self) -> str:
+        """Return the name of the former member whose data is kept."""
         return self.member.name
 
     @property
     def task(self) -> RecordedTask:
+        """Return the former member's last task, which may have been launched to keep its data."""
         return self.member.tasks[-1]
 
     @property
     def removed_as_corrupt(self) -> bool:
-        """Return whether the data is kept only because the member was removed as corrupt.
+        """Return whether this former member's data is kept only because it was found corrupt.
 
-        Such a leftover has no writes that the cluster lacks.
+        Such data has no writes that the cluster lacks.
         """
         return self.member.corrupt and self.member.step is Step.REMOVING
 
@@ -524,7 +526,10 @@ class Record:
         return next((leftover for leftover in self.leftovers if leftover.name == name), None)
 
     def with_leftovers(self, *changed: Leftover) -> Record:
-        """Return the record with these leftovers added or replaced.  Only the gate removes one."""
+        """Return the record with these former members' entries added or replaced, by name.
+
+        Only `gate.drop_leftover` removes an entry.
+        """
         by_name = {leftover.name: leftover for leftover in (*self.leftovers, *changed)}
         leftovers = tuple(by_name.values())
         return self if leftovers == self.leftovers else evolve(self, leftovers=leftovers)
@@ -540,7 +545,7 @@ class Record:
         return None
 
     def member_or_leftover_of_task(self, task_id: str) -> Member | None:
-        """Return the member, or the leftover's former member, that the task belongs to, or None."""
+        """Return the member that the task runs, or the former one whose data it keeps, or None."""
         leftover = self.leftover_of_task(task_id)
         return self.member_of_task(task_id) if leftover is None else leftover.member
 
@@ -573,5 +578,5 @@ class Record:
 
     @property
     def next_generation(self) -> int:
-        """Return the generation for the next attempt, which was never used before."""
+        """Return an unused generation number for the next bootstrap, reseed or restore."""
         return max(self.generation, self.attempted_generation) + 1

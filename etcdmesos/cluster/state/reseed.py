@@ -109,19 +109,19 @@ class Reseed:
 
     @property
     def cluster_was_serving(self) -> bool:
-        """Return whether the cluster was serving when the attempt began."""
+        """Return whether the cluster was still serving when this reseed began."""
         # `before` names the undo backup, which only a rollback of a running cluster takes.
         return bool(self.before)
 
     @property
     def backup_to_fetch(self) -> RestorePoint | None:
-        """Return the backup that candidates must fetch now, or None if they use their own data."""
-        # No member may fetch the backup until the undo backup has the cluster's last writes.
+        """Return the backup to fetch now for the new cluster, or None to use members' own data."""
+        # A rollback fetches nothing until the backup that can undo it has the last writes.
         return None if self.undo_pending else self.point
 
     @property
     def is_rollback(self) -> bool:
-        """Return whether the attempt rolls a running cluster back, and was not abandoned."""
+        """Return whether this reseed resets a running cluster to a backup, and is not abandoned."""
         abandoned = self.stage is ReseedStage.RELEASING
         return self.cluster_was_serving and not abandoned
 

@@ -46,7 +46,7 @@ class Responses:
 
     @property
     def late_delay(self) -> float:
-        """Return the median of the late samples of a slow member, in seconds."""
+        """Return the median seconds of the responses that were much slower than the peers'."""
         return statistics.median(
             delay for delay, is_late in zip(self.delays, self.late, strict=True) if is_late
         )

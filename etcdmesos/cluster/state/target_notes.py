@@ -37,7 +37,7 @@ def notes_of(record: Record) -> TargetNotes:
 
 
 def with_notes(record: Record, **changes: Any) -> Record:
-    """Return `record` with these fields of its notes changed."""
+    """Return `record` with these fields of its notes about the backup target changed."""
     # Every default is empty or zero, and notes that have their default are not stored.
     notes = asdict(evolve(notes_of(record), **changes), filter=lambda _, value: bool(value))
     extensions = {**without_notes(record).extensions, **notes}
@@ -45,6 +45,6 @@ def with_notes(record: Record, **changes: Any) -> Record:
 
 
 def without_notes(record: Record) -> Record:
-    """Return `record` as if its cluster had never had a backup target."""
+    """Return `record` without the notes about the backup target in its `extensions`."""
     others = {name: value for name, value in record.extensions.items() if name not in _NAMES}
     return evolve(record, extensions=others)

@@ -36,11 +36,11 @@ class Advice:
     verdicts: Mapping[str, str]
 
     def finding_of(self, code: Code) -> FindingAdvice | None:
-        """Return the finding whose advice also applies to the reason, if there is one."""
+        """Return the entry for the reported problem whose advice covers `code`, or None."""
         return next((finding for finding in self.findings if str(code) in finding.reasons), None)
 
     def action(self, code: Code) -> str:
-        """Return what to do about the reason, or "" if its message is enough."""
+        """Return what the operator should do about `code`, or "" if its message is enough."""
         finding = self.finding_of(code)
         return finding.do if finding else self.reasons.get(str(code), "")
 
@@ -50,6 +50,7 @@ class Advice:
         """Return the message for `code` with placeholders.  `mark` formats each placeholder."""
 
         def placeholder(key: str) -> str:
+            """Return the formatted name that stands for the message's value `key`."""
             # A name for this reason's placeholder overrides the name that all reasons share.
             shared_name = self.placeholders.get(key, key)
             return mark(self.placeholders.get(f"{code}.{key}", shared_name))

@@ -63,10 +63,11 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 
 def backup_list(model: Model) -> dict[str, Any]:
-    """Return the body of GET /backups: the backups in the last listing, newest first."""
+    """Return the body of GET /backups: the backups as last listed, newest first."""
     settings = model.settings.backups
     view = model.backups
     backups = view.catalogue.backups if view.catalogue else ()
+    # A timeline is one cluster's series of backups.
     all_timelines = timelines(view.catalogue) if view.catalogue else ()
     restorable_periods = restorable_windows(model)
     return {

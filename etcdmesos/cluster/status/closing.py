@@ -82,7 +82,7 @@ def _stage_failure(model: Model, now: float) -> str:
 
 
 def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
-    """Return the field `closure` of /stats, or None unless an operator has run `close`."""
+    """Return the progress of `close` (stop all writes) for /stats, or None if it was not run."""
     closure = model.record.closure
     if closure is None:
         return None
@@ -129,6 +129,7 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
 
 
 def _closure_warning(text: str) -> HistoryEntry:
+    """Return a history warning about `close` (stop all writes) or `reopen`."""
     return HistoryEntry(kind=HistoryKind.CLOSURE, text=text, warning=True)
 
 

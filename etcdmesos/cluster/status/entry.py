@@ -59,7 +59,7 @@ class HistoryEntry:
     """Facts for the timeline and for incidents; openapi.yaml describes them."""
 
     def supersedes(self, earlier: HistoryEntry) -> bool:
-        """Return whether `earlier` must be reported again if it recurs after this entry.
+        """Return whether this entry makes `earlier` outdated, so that a repeat of it is news.
 
         For example, a second disconnection is reported if there was a reconnection in between.
         Warnings do not supersede each other, and neither do requests to stop a task.
@@ -72,7 +72,7 @@ class HistoryEntry:
 
 
 def verdict_label(state: str) -> str:
-    """Return the display text for the state of a verdict."""
+    """Return the display text for the cluster's availability, such as "at risk" or "DOWN"."""
     return "DOWN" if state == "down" else state.replace("_", " ")
 
 

@@ -180,8 +180,9 @@ def _findings_by_member(kind: FindingKind, warnings: Iterable[tuple[str, Reason]
 
 
 def _quorum_findings(model: Model, now: float) -> Iterator[Finding]:
-    """Yield a finding if quorum is lost.  It omits what the reseed is waiting for."""
+    """Yield a finding if quorum is lost."""
     if loss_reasons := quorum_loss_reasons(model, now):
+        # The first reason states the loss.  The others are about the coming reseed.
         yield _finding(FindingKind.NO_QUORUM, loss_reasons[0])
 
 
@@ -192,7 +193,7 @@ def _proxy_findings(proxies: Sequence[SeenProxy], unix_now: float) -> Iterator[F
 
 
 def _closure_findings(model: Model, now: float) -> Iterator[Finding]:
-    """Yield a finding if the cluster is closed to writes, or is being closed or reopened."""
+    """Yield a finding from the operator's `close` (stop all writes) until `reopen` is done."""
     if (reason := closure_reason(model, now)) is not None:
         yield _finding(FindingKind.CLOSED, reason)
 
@@ -278,6 +279,7 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
             Code.MEMBER_UNREACHABLE, name, status, answer=probe_failure
         )
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
+    # A new address does no harm to the member that starts a new cluster.
     if is_readdressed(model, member) and member != seed_of(model.record):
         return _finding(FindingKind.SILENT, address_changed(member), name)
     if (until := expired_at(model, member, now)) is not None:
@@ -470,6 +472,7 @@ def _launch_findings(model: Model, now: float) -> Iterator[Finding]:
 
 
 def _mixed_version_findings(model: Model) -> Iterator[Finding]:
+    """Yield a finding if etcd 3.4 and 3.5 are mixed while authentication is enabled."""
     if (reason := mixed_versions_warning(model, running_versions(model))) is not None:
         yield _finding(FindingKind.MIXED_VERSIONS, reason)
 

@@ -290,6 +290,7 @@ def _is_expected_to_run(task_id: str, record: Record) -> bool:
     owner = record.member_of_task(task_id)
     if owner is None or record.uninstalling:
         return False
+    # `renewal` is set during a planned restart.
     return not owner.renewal and owner.name != member_in_planned_removal(record)
 
 
@@ -349,6 +350,7 @@ def _membership_change_history(before: Record, after: Record) -> Iterator[Histor
     """Yield entries for a membership change that has finished or stopped, and for a new one."""
     old = before.change
     new = after.change
+    # The same change is still in progress.
     if (
         old
         and new

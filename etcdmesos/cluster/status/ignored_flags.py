@@ -40,7 +40,10 @@ def ignored_origin_flags(model: Model) -> Iterator[Reason]:
 
 
 def _bootstrap_blocker(model: Model) -> str:
-    """Return why this scheduler will not start a new cluster, or "" if it will."""
+    """Return why this scheduler will not start a new cluster, or "" if it will.
+
+    The text ends a sentence about the existing cluster, to which "it" refers.
+    """
     record = model.record
     run_mode = model.settings.run_mode
     if run_mode is RunMode.UNINSTALL:

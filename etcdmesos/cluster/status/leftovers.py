@@ -163,6 +163,7 @@ def _drop_explanation(model: Model, leftover: Leftover) -> str:
 
 
 def _leftover_entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
+    """Return a history entry about the kept data of a former member."""
     return HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, reason=reason, warning=warning)
 
 

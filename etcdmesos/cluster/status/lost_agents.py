@@ -26,9 +26,12 @@ from etcdmesos.mesos.tasks import TaskState
 
 
 def mark_gone_advice(model: Model, now: float) -> dict[str, Any] | None:
-    """Return the field `mark_gone` of /v1/status, or None if no reseed waits for lost machines."""
+    """Return advice on marking lost agents as gone, or None if no reseed waits for them.
+
+    This is the field `mark_gone` of /v1/status.
+    """
     hosts = _lost_hosts(model, now) if _waits_for_quorum(model, now) else {}
-    # Without a survivor there is nothing to reseed from, and the machines have the only copies.
+    # Without a survivor there is nothing to reseed from, and only those machines have the data.
     if not hosts or all(member.agent_id in hosts for member in reachable_members(model)):
         return None
     verb = "is" if len(hosts) == 1 else "are"
@@ -44,6 +47,7 @@ def mark_gone_advice(model: Model, now: float) -> dict[str, Any] | None:
 def _waits_for_quorum(model: Model, now: float) -> bool:
     """Return whether no quorum commits writes, and a reseed or restore has yet to begin."""
     current = availability(model, now)
+    # `locked_out` means that the outage is caused by expired certificates instead.
     no_quorum = current.state is State.DOWN and not current.commits and not locked_out(model, now)
     return no_quorum and model.phase in ("degraded", "reconfiguring")
 

@@ -65,10 +65,11 @@ def _certificate_state(proxy: SeenProxy, unix_now: float) -> str:
 
 
 def _expiry(proxy: SeenProxy) -> float:
+    """Return when the proxy's certificate expires (Unix time), or infinity if it has none."""
     expiry = proxy.report.certificate_expiry
     return math.inf if expiry is None else expiry
 
 
 def _urgency(proxy: SeenProxy) -> tuple[float, str, str, str]:
-    """Return a sort key that does not depend on which proxy asked last."""
+    """Return a sort key: the earliest certificate expiry first, with ties in a fixed order."""
     return _expiry(proxy), proxy.report.host, proxy.address, proxy.report.listen

@@ -129,7 +129,11 @@ def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reaso
 
 
 def _copying_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
-    """Yield what the seed waits for: the undo backup, a copy of its own data, or a backup."""
+    """Yield what a reseed waits for while it gets the snapshot for the new cluster.
+
+    That is the backup that can undo a rollback, a copy of the chosen member's data, or the download
+    of the backup `reseed.point`.
+    """
     if reseed.undo_pending:
         yield Reason(Code.BACKING_UP_FIRST)
         return
@@ -141,14 +145,14 @@ def _copying_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reas
 
 
 def _extending_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
-    """Yield that the seed's data is being extended with revisions from the change log."""
+    """Yield that the reseed is adding the change log's newer writes to the chosen snapshot."""
     search = change_log.last_search(model)
     last_revision = search.continuation.last if search is not None else ""
     yield Reason(Code.WAITING_FOR_EXTENSION, member=reseed.seed, revision=last_revision)
 
 
 def _seeding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
-    """Yield which check the seed member has yet to pass before it counts as the new cluster."""
+    """Yield which check the reseeded cluster's first member (the seed) has yet to pass."""
     seed = model.record.member(reseed.seed)
     failed_check = seed_verification_blocker(model, seed) if seed is not None else None
     yield Reason(Code.WAITING_FOR_SEED, member=reseed.seed)
@@ -162,7 +166,7 @@ def _seeding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reaso
 
 
 def _discard_blockers(model: Model, act: DiscardSeed, now: float) -> Iterator[Reason]:
-    """Yield why the gate does not allow the seed to be discarded, if it does not."""
+    """Yield any reason why it is unsafe to abandon the reseeded cluster's first member."""
     if (reason := gate.blocker(model, act, now)) is not None:
         yield reason
 
@@ -262,7 +266,7 @@ def recovery_history_entry(recovery: CompletedReseed | CompletedRestore) -> Hist
 
 
 def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:
-    """Yield a text if quorum is lost or back, a reseed begins or advances, or a seed fails."""
+    """Yield a text if quorum is lost or back, or a reseed begins, advances or rejects a source."""
     if after.quorum_lost_at and not before.quorum_lost_at:
         yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:

@@ -104,7 +104,7 @@ def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[R
 
 
 def _fetching_reasons(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:
-    """Yield that the seed member is fetching the backup, with the last failure if there is one."""
+    """Yield that the new cluster's first member is fetching the backup, with any last failure."""
     failure = model.restore_view.failure
     yield Reason(
         Code.WAITING_FOR_FETCH,
@@ -127,7 +127,7 @@ def _seeding_reasons(model: Model, restore: Restore, now: float) -> Iterator[Rea
 
 
 def _ending_reasons(model: Model, _restore: Restore, _now: float) -> Iterator[Reason]:
-    """Yield that the task of an abandoned attempt has yet to exit."""
+    """Yield that the task of a failed restore attempt has yet to exit."""
     yield Reason(Code.WAITING_FOR_END, members=(_seed_name(model),))
 
 

@@ -26,7 +26,7 @@ from etcdmesos.units import counted, iso, iso_ms
 
 
 def verdict(model: Model, now: float) -> dict[str, Any]:
-    """Return the field `verdict` of /v1/status."""
+    """Return the field `verdict` of /v1/status: whether clients can write, and since when."""
     current = availability(model, now)
     known = current.state is not State.UNKNOWN
     return {

@@ -40,7 +40,11 @@ def _recorded_volumes(model: Model, now: float) -> Iterator[dict[str, Any]]:
 
 
 def _found_by_rebuild(model: Model) -> list[Member]:
-    """Return the members whose data an unfinished rebuild has so far saved only as leftovers."""
+    """Return the members that a running rebuild of a lost record has found data for.
+
+    Until the rebuild ends, they are saved as former members (`leftovers`).  Those in `volumes_left`
+    are skipped, because the caller lists them anyway.
+    """
     if not model.store.rebuilding:
         return []
     listed = {volume.member for volume in model.record.volumes_left}
@@ -57,5 +61,6 @@ def _volumes_of_lost_record(model: Model) -> Iterator[dict[str, Any]]:
 
 
 def _row(name: str, hostname: str, mebibytes: float, state: str, until: str = "") -> dict[str, Any]:
+    """Describe one member's volume for /stats.  `until` says how long it is kept."""
     size = round(mebibytes)
     return {"member": name, "hostname": hostname, "size": size, "state": state, "until": until}

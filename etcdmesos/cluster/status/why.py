@@ -121,7 +121,8 @@ def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
         still_running = tuple(m.name for m in members if not model.has_exited(m))
         yield Reason(Code.WAITING_FOR_END, members=still_running)
     elif (reason := reason_to_abandon_bootstrap(model, now)) is not None:
-        # `plan_bootstrap` first asks Mesos about an inherited attempt, and may then keep it.
+        # If an earlier scheduler launched the members, `plan_bootstrap` first asks Mesos about
+        # them, and may then keep them.
         inherited = model.start_attempt_inherited
         yield Reason(Code.CHECKING_ATTEMPT if inherited else Code.ATTEMPT_GIVEN_UP)
         yield reason
@@ -178,7 +179,7 @@ def _bootstrap_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _previous_failure_reasons(failure: tuple[Reason, ...]) -> Iterator[Reason]:
-    """Yield why the previous attempt failed, if it did."""
+    """Yield why the last attempt to bootstrap or to add a member failed, if it did."""
     if failure:
         yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=failure)
 
@@ -370,7 +371,7 @@ def _paused_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _closed_reasons(model: Model, now: float) -> Iterator[Reason]:
-    """Yield the progress of `close` or `reopen`, then anything that is wrong with the members."""
+    """Yield the progress of `close` (stop all writes) or `reopen`, then the members' problems."""
     health = assess(model, now)
     closure = closure_reason(model, now)
     if closure is not None:
