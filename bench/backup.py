@@ -114,7 +114,7 @@ def peak_rss_mebibytes() -> float:
 
 
 def stream_snapshot(client_url: str, upload_target: UploadTarget) -> tuple[str, ...]:
-    """Upload a live snapshot as an executor does, and return the target's tag for each part."""
+    """Upload a live snapshot as an executor does, and return the ETag of each part."""
     with LiveSnapshot(client_url, idle_seconds=60.0, seconds=600.0) as snapshot:
         return send(iter(snapshot), snapshot.size, upload_target, LIMITS)
 
@@ -151,6 +151,7 @@ def upload(path: str, url: str) -> None:
 def _measure_and_send(
     work: Callable[..., Any], arguments: tuple[Any, ...], pipe: Connection
 ) -> None:
+    """Run `work`, and send its seconds, memory growth in MiB, and result through `pipe`."""
     rss_before = rss_mebibytes()
     began = time.monotonic()
     result = work(*arguments)
@@ -187,7 +188,7 @@ def fill(client_port: int, mebibytes: int) -> None:
 def measure_once(
     etcdctl: Path, client_port: int, target_spec: tuple[str, ...], folder: Path, size: int
 ) -> tuple[float, ...]:
-    """Take one backup with etcdctl and one with the adapter, and return a row of the table."""
+    """Time one backup with etcdctl and one with our streaming code, and return a table row."""
     client_url = f"http://127.0.0.1:{client_port}"
     file = folder / "saved.db"
     target = create_target(target_spec)
@@ -203,10 +204,10 @@ def measure_once(
     save_seconds = time.monotonic() - began
     put_seconds, _, _ = measure_in_subprocess(upload, str(file), plain_url)
     file.unlink()
-    stream_seconds, send_memory, tags = measure_in_subprocess(
+    stream_seconds, send_memory, etags = measure_in_subprocess(
         stream_snapshot, client_url, upload_target
     )
-    target.finish(f"{BACKUP_NAME}.db", upload_target, tags)
+    target.finish(f"{BACKUP_NAME}.db", upload_target, etags)
     read_seconds, read_memory, _ = measure_in_subprocess(read_back, *target_spec)
     return (
         send_memory,

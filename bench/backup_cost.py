@@ -25,7 +25,7 @@ MINUTES_PER_MONTH = 30 * 24 * 60
 
 
 def measure(etcd: Path, minutes: float) -> tuple[list[str], list[str]]:
-    """Return the requests of one backup, and those of the `minutes` after it."""
+    """Return the S3 requests of one backup, and those of `minutes` of writes after it."""
     with (
         tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name,
         stand.block_of_ports() as first_port,

@@ -91,7 +91,7 @@ def write_concurrently(addresses: Sequence[str], seconds: float) -> tuple[int, i
 
 
 def last_logged_revision(target: Path) -> int:
-    """Return the highest revision in any segment below `target`, or 0."""
+    """Return the highest revision in the change log files below `target`, or 0."""
     extents = (Extent.from_file_name(path.name) for path in target.rglob(f"*{SEGMENT_SUFFIX}"))
     return max((extent.last for extent in extents if extent), default=0)
 
@@ -151,7 +151,7 @@ def repository_in(folder: Path) -> BackupRepository:
 
 
 def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
-    """Fill a bare member to that size, and save its snapshot."""
+    """Start a standalone etcd, fill it to `mebibytes`, and save its snapshot to `path`."""
     with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as first_port:
         [member] = stand.start_bare_cluster(etcd, 1, Path(name), first_port)
         address = f"127.0.0.1:{member.client}"
@@ -163,6 +163,8 @@ def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
                     Gateway(f"http://{address}", TIMEOUT_SECONDS).status().db_size
                     < mebibytes * 2**20
                 ):
+                    # Protobuf fields: a put has key (1) and value (2).  It is the request_put (2)
+                    # of an operation in the transaction's success list (2).
                     puts = (
                         encoded({1: b"/keys/%09d" % n, 2: os.urandom(SNAPSHOT_VALUE_BYTES)})
                         for n in itertools.islice(numbers, PUTS_PER_TRANSACTION)
@@ -182,7 +184,7 @@ def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
 def revisions_after(revision: int, count: int) -> Iterator[Revision]:
     """Generate `count` revisions as a watch would send them.
 
-    Every tenth deletes the key that the previous revision has put.
+    One in ten deletes the key that the previous revision has put, and one in ten has a lease.
     """
     for n in range(1, count + 1):
         number = revision + n
@@ -197,11 +199,14 @@ def revisions_after(revision: int, count: int) -> Iterator[Revision]:
 
 
 def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
-    """Store a backup and its log, in segments of the largest size.  Returns the last revision."""
+    """Store a backup and a change log of `count` revisions, and return the last revision.
+
+    The log's files (segments) have the largest allowed size.
+    """
     path = folder / f"{BACKUP_NAME}{SNAPSHOT_SUFFIX}"
     repository = repository_in(folder)
     save_snapshot(etcd, path, mebibytes)
-    facts = facts_of(path)
+    snapshot_info = facts_of(path)
     with path.open("rb") as file:
         sha256 = hashlib.file_digest(file, "sha256").hexdigest()
     manifest = Manifest(
@@ -211,7 +216,7 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
         generation=1,
         member="m0",
         taken_at=TAKEN_AT,
-        revision=facts.revision,
+        revision=snapshot_info.revision,
         term=0,
         etcd_version="",
         size=path.stat().st_size,
@@ -219,14 +224,14 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
         tool="bench",
     )
     repository.verify_and_commit(manifest, seconds=TIMEOUT_SECONDS)
-    revisions = revisions_after(facts.revision, count)
-    after, since = facts.revision, TAKEN_AT
-    per_segment = SEGMENT_BYTES // next(revisions_after(facts.revision, 1)).size
+    revisions = revisions_after(snapshot_info.revision, count)
+    after, since = snapshot_info.revision, TAKEN_AT
+    per_segment = SEGMENT_BYTES // next(revisions_after(snapshot_info.revision, 1)).size
     while batch := tuple(itertools.islice(revisions, per_segment)):
         extent = Extent(
             after=after, last=batch[-1].number, since=since, until=round(batch[-1].at, 3)
         )
-        users = ((TAKEN_AT, facts.users),)
+        users = ((TAKEN_AT, snapshot_info.users),)
         segment = Segment(cluster_id=CLUSTER_ID, extent=extent, revisions=batch, users=users)
         repository.log.write(BACKUP_NAME, segment)
         after, since = extent.last, extent.until

@@ -92,6 +92,7 @@ def main() -> None:
     options = parser.parse_args()
     etcd = options.etcd.absolute()
     if options.inside:
+        # This is the child process that `_run_in_namespaces` has started for one event.
         name, folder = options.inside
         apart.run(partial(_measure, EVENTS[name], etcd, Path(folder), options.timeout))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the clusters, too
@@ -112,6 +113,7 @@ def _run_in_namespaces(name: str) -> bool:
 
 
 def _measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: float) -> None:
+    """Apply an operation or failure to plain etcd and to etcd-mesos, and print a row for each."""
     with both_clusters(etcd, folder) as clusters, ThreadPoolExecutor() as pool:
         if isinstance(event, Operation):
             plain, managed = map(partial(_measure_operation, event, timeout), clusters)
@@ -122,6 +124,7 @@ def _measure(event: Operation | Failure, etcd: Path, folder: Path, timeout: floa
 
 
 def _measure_operation(operation: Operation, timeout: float, cluster: Cluster) -> list[str]:
+    """Run `operation` while clients write, and return the table cells with what they saw."""
     cluster.fill(operation.database_mebibytes)
     with writing(cluster.target, timeout) as writers:
         operation.run(cluster)
@@ -132,6 +135,10 @@ def _measure_operation(operation: Operation, timeout: float, cluster: Cluster) -
 
 
 def _measure_failure(failure: Failure, timeout: float, cluster: Cluster) -> list[str]:
+    """Inject `failure` while clients write, and return the table cells with what they saw.
+
+    With `times_repair`, the last cell is the time until the cluster has all its voters again.
+    """
     repaired_after = None
     with writing(cluster.target, timeout) as writers, failure.inject(cluster):
         while writers.elapsed() < failure.seconds:
@@ -155,6 +162,7 @@ def _cells(writers: Writers) -> list[str]:
 
 
 def _duration(seconds: float | None, writers: Writers) -> str:
+    """Format a recovery time.  None means that there was no recovery before the writers stopped."""
     return f"not in {writers.stopped_after:.0f} s" if seconds is None else f"{seconds:.0f} s"
 
 

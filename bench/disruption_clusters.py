@@ -109,6 +109,7 @@ class Cluster(ABC):
 
     @contextmanager
     def killed(self, member: Member) -> Iterator[None]:
+        """Kill the member's etcd.  This is a context manager only to match the other faults."""
         os.kill(self.pid(member), signal.SIGKILL)
         yield
 
@@ -153,6 +154,7 @@ class PlainCluster(Cluster):
         return self._processes[member].pid
 
     def roll_out(self) -> None:
+        """Restart each member with a new option, the leader last."""
         for member in sorted(self._voters, key=Member.is_leader):
             self._move_leadership_from(member)
             self._processes[member].terminate()
@@ -180,7 +182,7 @@ class PlainCluster(Cluster):
 
     @contextmanager
     def killed(self, member: Member) -> Iterator[None]:
-        """Also restart the member at once, as a supervisor would."""
+        """Kill the member's etcd, and restart it at once, as a supervisor would."""
         with super().killed(member):
             self._processes[member].wait()
             self._start(member)
@@ -255,6 +257,7 @@ class ManagedCluster(Cluster):
         return etcd_process(self._mesos.folder, member.name)
 
     def roll_out(self) -> None:
+        """Restart the scheduler with a new etcd option, and let it apply that to all members."""
         self._scheduler.daemon.end(signal.SIGTERM)
         self._start_scheduler(f"-etcd-option={NEW_OPTION}")
         self._scheduler.ctl("rollout", "start", "-wait")

@@ -56,7 +56,7 @@ class Writers:
         self._stopped = threading.Event()
 
     def elapsed(self) -> float:
-        """Return the seconds since the start of the event, which are negative before it."""
+        """Return the seconds since the disruption began, which are negative before it."""
         return time.monotonic() - self._event_at
 
     def run(self, history: list[Write], target: Callable[[], str], timeout: float) -> None:
@@ -87,6 +87,7 @@ class Writers:
         self._stopped.set()
 
     def writes_since_event(self) -> list[Write]:
+        """Return the writes that ended after the disruption began, which is at time 0."""
         return [write for history in self.histories for write in history if write.end > 0]
 
     def longest_gap(self) -> float:
@@ -98,7 +99,7 @@ class Writers:
         return max(gaps)
 
     def usual_latency(self) -> float:
-        """Return the mean latency of the writes that ended shortly before the event."""
+        """Return the mean latency of the writes that ended shortly before the disruption."""
         writes = (write for history in self.histories for write in history)
         return statistics.mean(w.latency for w in writes if -WINDOW_SECONDS < w.end <= 0)
 

@@ -49,18 +49,26 @@ def main() -> None:
 
 
 def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
-    """Measure one repair of bare etcd and one by the scheduler, and return a row of seconds."""
+    """Time a member's replacement without and with the scheduler, and return a row of seconds.
+
+    The last value is the baseline: the replacement by hand, plus the launch of a Mesos task.
+    """
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
-        bare = _time_bare_repair(etcd, size, folder, first_port)
+        by_hand = _time_bare_repair(etcd, size, folder, first_port)
         with stand.mesos(folder, size + 1, first_port) as mesos:
-            task = stand.time_trivial_task(mesos)
+            task_launch = stand.time_trivial_task(mesos)
             with stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port:
-                return bare, task, *_time_managed_repair(admin_port, size), bare + task
+                return (
+                    by_hand,
+                    task_launch,
+                    *_time_managed_repair(admin_port, size),
+                    by_hand + task_launch,
+                )
 
 
 def _time_bare_repair(etcd: Path, size: int, folder: Path, first_port: int) -> float:
-    """Kill a follower of a bare cluster, and return the seconds that its replacement takes."""
+    """Kill a follower of an etcd without a scheduler, and return the seconds to replace it."""
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
     time.sleep(CONNECTED_SECONDS)
     statuses = [Gateway(f"http://127.0.0.1:{member.client}").status() for member in members]

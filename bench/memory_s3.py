@@ -29,7 +29,7 @@ class Bucket(ThreadingHTTPServer):
         """File names, in the order of their PUTs."""
 
     def listing(self, query: Mapping[str, str]) -> bytes:
-        """Return one page of a listing."""
+        """Return one page of the response to S3's ListObjectsV2, as XML."""
         prefix = query["prefix"]
         after = query.get("continuation-token", query.get("start-after", ""))
         folder = prefix.rpartition("/")[0]
@@ -40,6 +40,7 @@ class Bucket(ThreadingHTTPServer):
             if "delimiter" in query:
                 keys.append(f"{name}/")
             elif after or len(keys) <= KEYS_PER_PAGE:
+                # For the first page, stop collecting keys once it is full.
                 keys += [f"{name}/{file}" for file in tuple(files)]
         keys = sorted(key for key in keys if key.startswith(prefix) and key > after)
         parts = [

@@ -26,7 +26,10 @@ TICK_SECONDS = 0.1
 
 
 def report(front: str, arguments: Sequence[str]) -> None:
-    """Print a table.  Its ratio compares `front` with the direct connection."""
+    """Print the time of a Kubernetes list in each proxy mode (front), and without a proxy.
+
+    The ratio compares the mode `front` with the direct connection.
+    """
     fronts = [*(other for other in FRONTS if other != front), front]
     stand.measure(
         "Kubernetes lists through the proxy",
@@ -38,7 +41,7 @@ def report(front: str, arguments: Sequence[str]) -> None:
 
 
 def _measure(etcd: Path, size: int, first_port: int, *, fronts: Sequence[str]) -> tuple[float, ...]:
-    """Return the median seconds of a list through each front, and then without a proxy."""
+    """Return the median seconds of a Kubernetes list in each proxy mode, then without a proxy."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
         medians = []
@@ -56,6 +59,7 @@ def _measure(etcd: Path, size: int, first_port: int, *, fronts: Sequence[str]) -
 
 
 def _median_list_seconds(folder: Path, urls: Sequence[str]) -> float:
+    """Run kube-apiserver on the etcd at `urls`, and return the median time of a list request."""
     flags = (
         f"--etcd-servers={','.join(urls)}",
         f"--etcd-prefix=/{folder.name}",
@@ -66,7 +70,8 @@ def _median_list_seconds(folder: Path, urls: Sequence[str]) -> float:
     with apiserver(folder, *flags) as server, closing(server.connect()) as connection:
         while len(seconds) < MAX_LISTS and sum(seconds) < MAX_SECONDS:
             server.create(f"write-{len(seconds)}")
-            # Spread the lists over the tick, or the result would depend on their phase.
+            # kube-apiserver requests watch progress every TICK_SECONDS.  Spread the lists over that
+            # period, or the result would depend on their timing within it.
             time.sleep(TICK_SECONDS * len(seconds) / MAX_LISTS)
             began = time.monotonic()
             server.send(connection, "GET", "/api/v1/services").read()

@@ -25,7 +25,7 @@ TURN_SECONDS = 2.0
 
 
 def report(front: str, arguments: Sequence[str]) -> None:
-    """Print a table without TLS to the members, and a table with it."""
+    """Print the throughput of the proxy in mode `front`, without and with TLS to the members."""
     for name, tls in (("plain", False), ("TLS", True)):
         stand.measure(
             "throughput of the proxy",
@@ -38,7 +38,7 @@ def report(front: str, arguments: Sequence[str]) -> None:
 
 
 def _measure(etcd: Path, size: int, first_port: int, *, front: str, tls: bool) -> tuple[float, ...]:
-    """Return the reads per second through `front`, and through grpc-proxy."""
+    """Return the reads per second through the proxy in mode `front`, and through grpc-proxy."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
         certificates = Certificates.create(folder / "tls")
@@ -62,6 +62,7 @@ def _measure(etcd: Path, size: int, first_port: int, *, front: str, tls: bool) -
 
 
 async def _reads_per_second(addresses: Sequence[str]) -> tuple[float, ...]:
+    """Return the read rate at each address.  The addresses are measured in alternating turns."""
     counts = dict.fromkeys(addresses, 0)
     for address in [*addresses] * TURNS:
         counts[address] += await _count_reads(address)
@@ -69,7 +70,7 @@ async def _reads_per_second(addresses: Sequence[str]) -> tuple[float, ...]:
 
 
 async def _count_reads(address: str) -> int:
-    """Return how many reads all clients complete at `address` in one turn."""
+    """Return how many reads all clients complete at `address` in TURN_SECONDS."""
     put = etcd3.etcdrpc.PutRequest(key=b"key", value=bytes(256)).SerializeToString()
     get = etcd3.etcdrpc.RangeRequest(key=b"key").SerializeToString()
     options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]

@@ -89,9 +89,9 @@ def save_snapshot(etcd: Path, path: Path, first_port: int) -> None:
 
 
 def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
-    """Generate backups older than the real one, and remove the index.
+    """Fake a history of `taken` backups, by adding older copies of the bucket's real backup.
 
-    Return how many of the `taken` backups remain under the retention rule `keep`.
+    The index of backups is removed.  Return how many remain under the retention rule `keep`.
     """
     files = bucket.folders[FOLDER]
     name = min(
@@ -131,7 +131,7 @@ def segment_names(backup: Manifest) -> Iterator[str]:
 
 
 def segment_content(cluster_id: str, file: str) -> bytes:
-    """Return an encoded segment with one put, at the revision in its file name."""
+    """Return a change log file with one put, at the revision in its file name."""
     extent = Extent.from_file_name(file)
     put = Change(False, encoded({1: b"old", 2: extent.last, 3: extent.last, 4: 1}))
     revisions = [Revision(extent.last, extent.until, (put,))]
@@ -189,7 +189,7 @@ class Run:
         return sorted(stats()["members"], key=lambda member: member["leader"])
 
     def await_pause(self) -> None:
-        """Wait for two seconds without a request."""
+        """Wait until the S3 server has received no request for two seconds."""
         for _ in range(150):
             before = len(self.bucket.requests)
             time.sleep(2.0)
@@ -198,7 +198,7 @@ class Run:
         raise SystemExit("bench: the scheduler does not stop sending requests")
 
     def await_segment(self, revision: int) -> None:
-        """Wait until a segment with `revision` has been uploaded."""
+        """Wait until the change log file (segment) with `revision` has been uploaded."""
 
         def stored() -> bool:
             extents = filter(None, map(Extent.from_file_name, self.bucket.written))
@@ -218,6 +218,7 @@ class Run:
                 raise SystemExit(f"bench: {step}: {result.stdout}{result.stderr}")
 
     def measure_commands(self, member: Any) -> None:
+        """Measure the commands `status`, `restore -at -dry-run` and `changes` of etcd-mesos-ctl."""
         revision = put(member)
         time.sleep(1.0)
         at = f"-at={iso_ms(time.time())}"  # noqa: TID251
@@ -228,6 +229,7 @@ class Run:
         self.measure_command("changes", KEY, "changes", "-since=1m", self.credentials)
 
     def measure_reseed(self) -> None:
+        """Destroy all members but one, and measure until the rebuilt cluster accepts a write."""
         survivor, *others = self.healthy_members()
         old_revision = put(survivor)
         self.await_segment(old_revision)
@@ -238,7 +240,10 @@ class Run:
 
 
 def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, Cost]]:
-    """Run every step with this history.  Return its number of backups, and the median costs."""
+    """Measure a scheduler's start, idling, commands and reseed, with a generated backup history.
+
+    `history` is a key of HISTORIES.  Return its number of backups, and each step's median costs.
+    """
     taken, keep = HISTORIES[history]
     etcd = options.etcd.resolve()
     with (

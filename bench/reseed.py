@@ -72,7 +72,7 @@ def _title(leader_survives: bool, size: int) -> str:
 
 
 def _measure(leader_survives: bool, etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
-    """Measure one reseed of bare etcd and one by the scheduler, and return a row of seconds."""
+    """Time the recovery from a lost majority by hand and by the scheduler, and return a row."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
         baseline = _time_bare_reseed(etcd, size, folder, first_port)
@@ -144,7 +144,7 @@ def _cpu_seconds(pid: int) -> float:
 
 
 def _time_bare_reseed(etcd: Path, size: int, folder: Path, first_port: int) -> float:
-    """Reseed a bare cluster from one survivor, and return the seconds until it accepts a write."""
+    """Rebuild a cluster by hand from one survivor's snapshot, and return the seconds to a write."""
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
     survivor, *others = members
     url = f"http://127.0.0.1:{survivor.client}"
@@ -161,10 +161,12 @@ def _time_bare_reseed(etcd: Path, size: int, folder: Path, first_port: int) -> f
     _restore(etcd, snapshot, folder / "m0-again", cluster)
     (folder / "m0").rename(folder / "m0-before")
     (folder / "m0-again").rename(folder / "m0")
-    seed = stand.start_bare(etcd, folder, "m0", (survivor.peer, survivor.client), cluster)
+    restored_member = stand.start_bare(
+        etcd, folder, "m0", (survivor.peer, survivor.client), cluster
+    )
     stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "the bare seed")
     elapsed = time.monotonic() - began
-    seed.kill()
+    restored_member.kill()
     return elapsed
 
 
@@ -216,6 +218,7 @@ def _stages_reached(record: Path) -> tuple[str, ...]:
     with suppress(OSError, ValueError):
         stored = json.loads(record.read_text())["record"]
         if stored["reseeds"]:
+            # The history has a finished reseed, which has passed all stages.
             return STAGES
         if stored["reseed"] is not None:
             return STAGES[: STAGES.index(stored["reseed"]["stage"]) + 1]

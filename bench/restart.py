@@ -37,7 +37,7 @@ def main() -> None:
 
 
 def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
-    """Measure one restart of bare etcd and one by the scheduler, and return a row of seconds."""
+    """Time a member's restart by hand and by the scheduler, and return a row of seconds."""
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
         baseline = _time_bare_restart(etcd, size, folder, first_port)
@@ -49,6 +49,7 @@ def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
 
 
 def _time_bare_restart(etcd: Path, size: int, folder: Path, first_port: int) -> float:
+    """Kill and restart a member without a scheduler, and return the seconds until it serves."""
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
     _fill("127.0.0.1", members[0].client)
     victim = members.pop()

@@ -50,7 +50,7 @@ def main() -> None:
 
 
 def _time_schedules(seeds: int, cluster_size: int) -> tuple[Report, float]:
-    """Run one schedule for each seed, and return their report and CPU seconds."""
+    """Run a simulation with random faults for each seed.  Return the report and CPU seconds."""
     report = Report()
     began = time.process_time()
     for seed in range(seeds):
@@ -59,6 +59,7 @@ def _time_schedules(seeds: int, cluster_size: int) -> tuple[Report, float]:
 
 
 def _time_quiet_cluster(cluster_size: int) -> float:
+    """Return the CPU seconds needed to simulate a cluster without faults for QUIET_SECONDS."""
     world = World(Options(cluster_size=cluster_size, agents=cluster_size + 1))
     world.start()
     began = time.process_time()

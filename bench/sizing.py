@@ -56,13 +56,14 @@ def main() -> None:
 
 
 def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None:
-    """Print the scheduler's peak usage when idle, and during writes, a drill and a restore."""
+    """Print the scheduler's peak usage: idle, and during writes, a test restore and a restore."""
 
     def ctl(*arguments: str) -> None:
         if (result := stand.ctl(admin_port, folder, *arguments)).returncode:
             raise SystemExit(f"bench: {result.stderr.strip()}")
 
     def drill() -> None:
+        """Take a backup, and wait until the scheduler has tested it by restoring it."""
         ctl("backup", "now", "-wait")
         newest = max(folder.glob("backups/bench/*.db"))
         stand.until(newest.with_suffix(".drill").exists, "the drill", 0.2, TIMEOUT_SECONDS)
@@ -92,7 +93,7 @@ def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None
 
 
 def _report(pid: int, scratch: Path, name: str, step: Callable[[], None]) -> None:
-    """Run `step`, and print the peaks during it."""
+    """Run `step`, and print the peak memory and scratch space of the process `pid` during it."""
     samples = [_sample(pid, scratch)]
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(step)

@@ -137,7 +137,7 @@ def start_bare(
     state: str = "new",
     options: Sequence[str] = (),
 ) -> BareMember:
-    """Start one member on 127.0.0.1; `ports` are for peers and clients."""
+    """Start an etcd on 127.0.0.1, without Mesos.  `ports` are its peer port and client port."""
     peer, client = ports
     command = [
         str(etcd),
@@ -174,7 +174,7 @@ def start_bare_cluster(etcd: Path, size: int, folder: Path, first_port: int) -> 
 
 
 def bare_ports(first_port: int, number: int) -> tuple[int, int]:
-    """Return the peer port and the client port of bare member `number`."""
+    """Return the peer port and the client port of member `number` of a cluster without Mesos."""
     return first_port + BARE_OFFSET + 2 * number, first_port + BARE_OFFSET + 2 * number + 1
 
 

@@ -28,22 +28,26 @@ def main() -> None:
 
 
 def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
-    """Return the seconds to start bare etcd, a trivial task and a cluster, and the baseline."""
+    """Return the seconds to start etcd by hand, a trivial Mesos task, and a managed cluster.
+
+    The last value is the baseline, which is the sum of the first two.
+    """
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
         folder = Path(name)
-        bare = _time_bare_start(etcd, size, folder, first_port)
+        by_hand = _time_bare_start(etcd, size, folder, first_port)
         with stand.mesos(folder, size, first_port) as mesos:
-            task = stand.time_trivial_task(mesos)
+            task_launch = stand.time_trivial_task(mesos)
             began = time.monotonic()
             with stand.scheduler(mesos, etcd, size, folder, first_port) as admin_port:
                 stand.until(
                     lambda: stand.get(admin_port, "/stats").get("phase") == "healthy",
                     "the scheduler",
                 )
-                return bare, task, time.monotonic() - began, bare + task
+                return by_hand, task_launch, time.monotonic() - began, by_hand + task_launch
 
 
 def _time_bare_start(etcd: Path, size: int, folder: Path, first_port: int) -> float:
+    """Return the seconds until a cluster that is started without Mesos is healthy."""
     began = time.monotonic()
     members = stand.start_bare_cluster(etcd, size, folder, first_port)
     elapsed = time.monotonic() - began

@@ -63,6 +63,7 @@ def _flag_for_key(key: flat_yaml.Scalar, by_key: Mapping[str, Flag]) -> Flag:
     advice = "the keys are the flags that -help lists"
     min_similarity = 0.6
     if key.text in ALL_FLAG_NAMES:
+        # The key is a real flag elsewhere, so suggest only a closer match.
         problem = f"this program does not read '{key.text}' from a file"
         advice = "remove the line"
         min_similarity = 0.65

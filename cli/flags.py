@@ -165,6 +165,7 @@ class Flag:
 
     @property
     def variable(self) -> str:
+        """Return the name of the environment variable that sets this flag."""
         return variable(self.name)
 
     @property
@@ -199,6 +200,7 @@ class FlagsOf:
         self._fields = fields_dict(config_class)
 
     def __call__(self, name: str, kind: Callable[[str], Any], help_: str, **options: Any) -> Flag:
+        """Define the flag `name`.  It is required if its config field has no default."""
         default = self._fields[name.replace("-", "_")].default
         required = default is NOTHING
         return Flag(name, kind, "" if required else default, help_, required=required, **options)

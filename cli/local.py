@@ -264,10 +264,10 @@ def _prepare_work_dir(work_dir: str) -> Path:
 
 
 def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the value of -start-empty that abandons the clusters of earlier runs.
+    """Return the backups to list in -start-empty, so that this run can start a new cluster.
 
-    Those clusters stopped with their Mesos and were never uninstalled, so their backups would block
-    a new cluster.  Raises BadUsage.
+    The clusters of earlier runs stopped with their Mesos and were never uninstalled.  Each blocks a
+    new cluster until -start-empty names its newest backup.  Raises BadUsage.
     """
     if values["mesos_only"] or (access := target_access(f.to_config(TargetConfig, values))) is None:
         return ()
@@ -279,6 +279,7 @@ def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
         return ()  # the scheduler reports it
     newest = [timeline.backups[0] for timeline in never_ended(catalogue, owner)]
     if values["restore_from"] or values["adopt"]:
+        # Name only the clusters that were themselves restored or adopted.
         return tuple(
             backup.name for backup in newest if backup.origin_flags or backup.restored_from
         )

@@ -75,7 +75,7 @@ FLAGS = (
 
 
 def warnings(config: ProxyConfig, values: FlagValues) -> list[str]:
-    """Return the warnings about how the flags were typed."""
+    """Return warnings about flags that have no effect, look mistaken, or expose a password."""
     return [
         *f.no_effect_warnings(FLAGS, values, os.environ),
         *value_warnings.about_values(FLAGS, values),

@@ -67,6 +67,7 @@ class Reloader:
 
     def _reload(self) -> None:
         """Check the settings and files again, and log which changes require a restart."""
+        # A pipe cannot be read a second time, so skip whatever would read one.
         values = self._values if _is_pipe(self._values[CONFIG.key]) else self._parse()
         if not any(_is_pipe(path) for key, path in values.items() if key.endswith("_file")):
             with values.locating_errors():

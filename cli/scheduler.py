@@ -57,6 +57,7 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
 
 
 def _print_adoption_plan(config: SchedulerConfig, values: FlagValues) -> int:
+    """Print how -adopt would take over an existing etcd cluster.  Return 1 if it cannot, or 0."""
     from etcdmesos.daemons.scheduler.adoption import plan_adoption  # slow to import
 
     if not config.adopt:

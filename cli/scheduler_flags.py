@@ -258,7 +258,10 @@ def read_config_file(path: str) -> dict[str, Setting]:
 
 
 def warnings(config: SchedulerConfig, values: FlagValues | None = None) -> list[str]:
-    """Return the warnings about how `config` was typed.  Most of them need its flags' `values`."""
+    """Return warnings about flags that look mistaken or expose a password.
+
+    Without `values`, only passwords in the URLs of `config` are reported.
+    """
     values = values or FlagValues({}, {})
     lines = [
         *value_warnings.about_values(FLAGS, values),

@@ -49,7 +49,7 @@ class Setting:
         return next(causes, "")
 
     def with_cause(self, error: str) -> str:
-        """Return `error` about this setting, followed by its `stray_syntax` if it has any."""
+        """Append a hint about stray shell syntax in the value, if any, unless `error` has it."""
         return error if self.stray_syntax in error else f"{error}; {self.stray_syntax}"
 
     def file_and_line(self, text: str | None = None) -> str:

@@ -94,7 +94,7 @@ def run(arguments: list[str]) -> int:
     """Run the simulations that `arguments` select, and return the exit status.  Raises BadUsage."""
     if report_flag := _first_given((*sim_report.FLAGS, *SCHEDULER_FLAGS), arguments):
         return _report(arguments, report_flag)
-    # Other programs read variables with the names of the report's flags.
+    # Ignore the environment variables for the report's flags: they are meant for other programs.
     foreign = {flag.variable for flag in sim_report.FLAGS}
     environment = {name: value for name, value in os.environ.items() if name not in foreign}
     values = parse(PROGRAM, DESCRIPTION, FLAGS, arguments, environment)
@@ -117,6 +117,10 @@ def _first_given(flags: Sequence[Flag], arguments: Sequence[str]) -> str:
 
 
 def _report(arguments: list[str], report_flag: str) -> int:
+    """Print which failures a scheduler's configuration survives, and return the exit status.
+
+    `report_flag` is the flag that selected this mode instead of the search for bugs.
+    """
     if search_flag := _first_given(SEARCH_FLAGS, arguments):
         raise BadUsage(f"{search_flag} cannot be used with {report_flag}, which asks for a report")
     values = parse(
@@ -151,12 +155,13 @@ def _validate(values: dict[str, Any]) -> None:
 
 
 def _planted_cores(values: dict[str, Any]) -> Cores | None:
-    """Return the step functions that contain -planted-bug, or None for the real ones."""
+    """Return the state machines with the deliberate bug of -planted-bug, or None if it is unset."""
     bug = values["planted_bug"]
     return planted.registered()[bug].cores() if bug else None
 
 
 def _replay(values: dict[str, Any]) -> int:
+    """Run the simulation of -seed again, print its trace, and return the exit status."""
     options = draw(values["seed"], registered(), values["cluster_size"])
     print(options)
     return _finish_replay(schedule.run(options, _planted_cores(values), print))
@@ -173,6 +178,7 @@ def _finish_replay(outcome: Outcome) -> int:
 
 
 def _run_many(values: dict[str, Any]) -> int:
+    """Run all selected simulations, and print a summary.  Return 1 if an invariant was violated."""
     report = Report()
     started_at = time.monotonic()
     last_progress_at = 0.0
@@ -191,7 +197,10 @@ def _run_many(values: dict[str, Any]) -> int:
 
 
 def _runs(values: dict[str, Any]) -> Sequence[Run]:
-    """Return the sweep's cases, or the seeds.  With -minutes, the seeds never run out."""
+    """Return what to simulate: systematic fault cases with -sweep, and otherwise random seeds.
+
+    With -minutes, the seeds never run out.
+    """
     if values["sweep"]:
         operations = [values["operation"]] if values["operation"] else sweep.OPERATIONS
         return [case for operation in operations for case in sweep.cases(operation)]
@@ -228,13 +237,16 @@ def _batches(
 
 
 def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, Outcome]]:
+    """Simulate each random seed or systematic fault case of a batch, and return the outcomes."""
     values, runs = batch
-    cores = _planted_cores(values)
+    buggy_state_machines = _planted_cores(values)
 
     def outcome(seed_or_case: Run) -> Outcome:
         if isinstance(seed_or_case, sweep.Case):
-            return sweep.run(seed_or_case, cores)
-        return schedule.run(draw(seed_or_case, registered(), values["cluster_size"]), cores)
+            return sweep.run(seed_or_case, buggy_state_machines)
+        return schedule.run(
+            draw(seed_or_case, registered(), values["cluster_size"]), buggy_state_machines
+        )
 
     return [(seed_or_case, outcome(seed_or_case)) for seed_or_case in runs]
 

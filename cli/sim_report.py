@@ -46,7 +46,7 @@ FLAGS = tuple(evolve(flag, exact=True) for flag in f.group(
 
 
 def run(values: FlagValues) -> int:
-    """Print the report, and return the exit status.  Raises BadUsage."""
+    """Simulate failures with a scheduler's flags, and print their effects.  Raises BadUsage."""
     config = f.to_config(SchedulerConfig, {**values, "master": values["master"] or MASTER})
     if values["seed"] is not None:
         return _replay(config, values)
@@ -96,6 +96,7 @@ def _default_jobs() -> int:
 
 
 def _json_value(_instance: object, _field: object, value: Any) -> Any:
+    """Replace infinity, which JSON lacks, with None.  This is a serializer for `attrs.asdict`."""
     return None if value == math.inf else value
 
 

@@ -38,8 +38,10 @@ def main() -> None:
 
 
 def _generate() -> dict[Path, str]:
+    """Return the text of each generated file, by its path."""
     files = {path.with_suffix(".md"): charts.page(path) for path in sorted(FOLDER.glob("*.yaml"))}
     if Path("cli/statecharts.py").resolve() != Path(__file__).resolve():
+        # The current folder is not this code's checkout, so generate only the charts' pages.
         return files
     return files | {
         REFERENCE / "codes.md": codes.page(),

@@ -23,6 +23,7 @@ class _Message(str):
     def __str__(self) -> str:
         fields = dict(self.details)
         text = self.summary
+        # The field "said" has the text of a cluster event, whose name is the summary.
         if event_text := fields.pop("said", ""):
             text += f": {event_text}"
         if fields:
@@ -33,6 +34,7 @@ class _Message(str):
 
 class _DetailedLogger(logging.LoggerAdapter[logging.Logger]):
     def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
+        """Log `msg` so that any formatter also prints the fields in `extra`."""
         if not self.isEnabledFor(level):
             return
         if details := kwargs.get("extra"):

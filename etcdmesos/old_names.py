@@ -24,7 +24,7 @@ from etcdmesos import released_names
 
 
 def install() -> None:
-    """Install the import hook that resolves old names."""
+    """Install the import hook that keeps the module paths and names of earlier releases working."""
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         # Our finder must come first.  Python's own finders would load the modules of a moved
         # package a second time, under their old names.
@@ -102,6 +102,7 @@ class _Moved:
         return module
 
     def exec_module(self, module: ModuleType) -> None:
+        """Restore the module's own spec.  Its code has already run under the new path."""
         module.__spec__ = self._spec  # importlib has replaced it with the old path's spec
 
 
@@ -130,7 +131,7 @@ class _WithOldNames:
 
 
 def add_old_names(module: ModuleType) -> None:
-    """Make the released names in `module` work: renamed globals, and renamed or removed members."""
+    """Add aliases to `module` for the globals and class members that earlier releases had."""
     if old_globals := released_names.NAMES.get(module.__name__):
         getter = _alias_getter(module.__name__, old_globals)
         module.__getattr__ = getter  # type: ignore[method-assign]

@@ -17,7 +17,10 @@ TABLE = Path("etcdmesos/released_names.py")
 
 
 def main() -> None:
-    """Rewrite the table.  Run this in the project's folder, in a clone with the release commits."""
+    """Regenerate the table that maps the module paths of earlier releases to the current ones.
+
+    Run this in the project's folder, in a clone with the release commits.
+    """
     current = {module_name(path): defined_names(path.read_text()) for path in sources()}
     old_table = _load_table()
     table = {}

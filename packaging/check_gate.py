@@ -26,7 +26,7 @@ GUARDED_FIELDS = frozenset(("leftovers", "released"))
 
 
 def created_in(source: str) -> Iterator[tuple[int, str]]:
-    """Yield the line and name of each destructive value that `source` creates."""
+    """Yield the line and name of each call in `source` that constructs a DESTRUCTIVE class."""
     tree = ast.parse(source)
     aliases = {node.asname: node.name for node in ast.walk(tree) if isinstance(node, ast.alias)}
     for call in ast.walk(tree):
@@ -37,13 +37,14 @@ def created_in(source: str) -> Iterator[tuple[int, str]]:
 
 
 def set_in(source: str) -> Iterator[tuple[int, str]]:
-    """Yield the line and name of each guarded field that `source` sets."""
+    """Yield the line and name of each keyword argument that sets one of GUARDED_FIELDS."""
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.keyword) and node.arg in GUARDED_FIELDS:
             yield node.lineno, node.arg
 
 
 def _violations(path: Path) -> Iterator[tuple[int, str]]:
+    """Yield the line and a description of each destructive action in the file at `path`."""
     source = path.read_text(encoding="utf-8")
     yield from ((line, f"creates {name}") for line, name in created_in(source))
     if path != RECORD:
@@ -51,7 +52,10 @@ def _violations(path: Path) -> Iterator[tuple[int, str]]:
 
 
 def main() -> int:
-    """Print each violation, and return the exit status.  Run this in the project's folder."""
+    """Report destructive actions outside GATE, the one module that may take them.
+
+    Return the exit status.  Run this in the project's folder.
+    """
     violations = [
         f"{path}:{line}: only the gate {action}: propose an act to {GATE}"
         for path in sorted(CLUSTER.rglob("*.py"))

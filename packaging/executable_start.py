@@ -264,6 +264,7 @@ class PreparedModules:
         code = self._code.pop(module.__name__)
         if module.__name__ == ATTRS_GENERATOR:
             methods = PreparedMethods(load_prepared_file(self._archive, PREPARED_METHODS))
+            # Shadow the built-in `compile` in attrs, so that it uses precompiled methods.
             module.__dict__["compile"] = methods.code
         exec(marshal.loads(code), module.__dict__)  # noqa: S102, S302 - our own archive
 

@@ -61,6 +61,8 @@ def ensure_installed(name: str, version: str, install: Callable[[Path], None]) -
 
 
 def from_conda_forge(program: str, package: str) -> Path:
+    """Install `package` from conda-forge unless it is installed, and return its bin/."""
+
     def install(folder: Path) -> None:
         if shutil.which("micromamba") is None:
             raise Refused(f"put {program} on the PATH, or install micromamba to fetch {package}")
@@ -121,19 +123,23 @@ def download_pyspark(folder: Path) -> Path:
 
 
 def hdfs() -> Path:
+    """Return the folder of the HDFS jars, fetching them if needed."""
     return ensure_installed("hdfs", HDFS_LOCK.read_text(), install_hdfs)
 
 
 def kubernetes() -> Path:
+    """Return the folder of kube-apiserver, installing it if needed."""
     return on_path("kube-apiserver") or from_conda_forge("kube-apiserver", "kubernetes-server=1.34")
 
 
 def patroni() -> Path:
+    """Return the folder of Patroni's programs, installing them if needed."""
     folder = on_path("patroni", "patronictl")
     return folder or ensure_installed("patroni", PATRONI_LOCK.read_text(), install_patroni)
 
 
 def postgresql() -> Path:
+    """Return the folder of PostgreSQL's programs, installing them if needed."""
     folder = on_path("postgres", "initdb", "pg_basebackup", "psql")
     return folder or from_conda_forge("postgres", "postgresql=15")
 

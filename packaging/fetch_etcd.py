@@ -101,7 +101,10 @@ def is_supported(version: str) -> bool:
 
 
 def fetch_version(version: str) -> Path:
-    """Return the folder of this or a recent release of its minor version, fetching it if needed."""
+    """Return the folder of etcd `version`, fetching it from Debian if needed.
+
+    If Debian lacks it, another recent release of the same minor version is used.
+    """
     folder = STORE / version
     if (folder / "etcd").exists():
         return folder

@@ -37,9 +37,10 @@ class Changes(Plugin):
 
 
 def _signature(call: MethodSigContext, name: str) -> CallableType:
-    """Return the method's signature with an optional keyword for each field that it can replace.
+    """Replace `**changes` in an update method's signature with a typed keyword for each field.
 
-    `name` is the attribute of the model or the record that it changes, or "" for the model itself.
+    For `update_NAME`, `name` is NAME, and the fields are those of `model.NAME` or
+    `model.record.NAME`.  For a plain `update`, it is "", and they are those of the model.
     """
     declared = call.default_signature
     changed = model = _attribute_type(get_proper_type(call.type), "model")

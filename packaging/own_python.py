@@ -134,7 +134,7 @@ def executable_header(
 
 
 def python_files(loader: Path, library: "Library", compiled: Iterable[Path]) -> dict[str, bytes]:
-    """Return the content of each file of the Python, in the order in which SCRIPT reads them."""
+    """Return the bundled Python's files by name, in the order in which they are checksummed."""
     libraries = required_libraries(loader, [INTERPRETER, *library.compiled, *compiled])
     libraries |= parts_of_glibc(loader)
     folder = f"{sys.platlibdir}/{NAME}"
@@ -263,6 +263,7 @@ def named_in(source: bytes, package: str) -> Iterator[str]:
     """
     for modules, dots, origin, names in IMPORT.findall(source):
         yield from re.findall(r"[\w.]+", modules.decode())
+        # In a relative import, each dot after the first goes up one package.
         parts = package.split(".")[: 1 - len(dots) or None] if dots else []
         start = ".".join(filter(None, [*parts, origin.decode()]))
         yield start

@@ -18,11 +18,12 @@ NAMES = "files"
 
 
 def main(target: str = "") -> None:
+    """Install the unpacked Python into `target`, or without one, print its files' checksum."""
     here = os.path.dirname(__file__)
     with open(f"{here}/{NAMES}") as listing:
         names = listing.read().splitlines()
     if target:
-        # Mesos starts no task in an old sandbox, so a program there need not wait for the disk.
+        # Skip fsync in a Mesos sandbox, because no task reuses a sandbox after a crash.
         install(here, names, target, durably=not os.environ.get("MESOS_SANDBOX"))
     else:
         print(checksum(here, names))

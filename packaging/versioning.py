@@ -19,8 +19,9 @@ ARCHIVED_COMMIT = "$Format:%ct.g%h$"
 
 
 def write_version() -> str:
-    """Update the generated module, and return the version."""
+    """Derive the version from git, write it into the generated module, and return it."""
     if (ROOT / "PKG-INFO").exists():
+        # An sdist has no git history, and already contains the module.
         return str(runpy.run_path(str(GENERATED))["VERSION"])
     series = runpy.run_path(str(GENERATED.with_name("version.py")))["SERIES"]
     version = f"{series}.{_last_part()}"
@@ -39,7 +40,8 @@ def write_version() -> str:
 
 
 def _last_part() -> str:
-    """Return the part of the version that follows the series."""
+    """Return the version's last part: the commit count, or "0+…" without a full git history."""
+    # `git archive` replaces the placeholder, which starts with "$", with the commit.
     if not ARCHIVED_COMMIT.startswith("$"):
         return f"0+{ARCHIVED_COMMIT}"
     try:

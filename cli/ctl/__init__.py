@@ -48,6 +48,7 @@ def _admin_address(text: str) -> str:
 
 
 def _start_time(text: str) -> float:
+    """Parse the start of a time range as a Unix time.  The parser is imported only when needed."""
     from etcdmesos.adapters.moments import start_time
 
     return start_time(text)
@@ -349,6 +350,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     command_index = next(
         (i for i, argument in enumerate(arguments) if argument in _COMMANDS_BY_NAME), None
     )
+    # Without a command, -help and -version apply to the program.  `help TYPO` is an error.
     if command_index is None and not (asks_for_help and len(arguments) > 1):
         for flag_name in ("help", "version"):
             if any(argument.lstrip("-") in (flag_name, flag_name[0]) for argument in arguments):
@@ -384,6 +386,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from .local_scheduler import local_defaults
     from .output import Output
 
+    # If neither -config nor -admin names a scheduler, use the one configured on this machine.
     if not (command.offline or values["config"] or "admin" in values.settings):
         for key, value in local_defaults(values["admin"]).items():
             if key.replace("_", "-") not in values.settings:
@@ -399,6 +402,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
 def _read_file(
     command: Command, environment: Mapping[str, str], path: str, overrides: Mapping[str, Setting]
 ) -> Mapping[str, Setting]:
+    """Return the settings for `command` in the -config file.  The reader is imported lazily."""
     from . import file_settings
 
     return file_settings.read(command, environment, path, overrides)

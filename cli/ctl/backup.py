@@ -61,7 +61,7 @@ _WINDOW = "restorable: {since} to {until} (revisions {first_revision} to {last_r
 
 
 def backup(client: Client, values: Values, output: Output) -> None:
-    """Run `values["action"]`.  Raises EtcdMesosError."""
+    """Run the subcommand of `backup`, such as list, verify or fetch.  Raises EtcdMesosError."""
     action = ACTIONS.get(values["action"])
     if action is None:
         raise BadUsage(f"backup {values['action']}: must be one of {', '.join(ACTIONS)}")
@@ -84,6 +84,7 @@ def _list(client: Client, values: Values, output: Output) -> None:
     # On stderr, as scripts and shell completion read every line of the table as a backup.
     if output.form != "table":
         return
+    # A timeline is one cluster's history, and a window is a period of it that can be restored.
     for timeline in reversed(body.get("timelines", [body])):  # earlier schedulers send none
         if "text" in timeline:
             print_stderr(timeline["text"])
@@ -92,7 +93,7 @@ def _list(client: Client, values: Values, output: Output) -> None:
 
 
 def _lines(body: Mapping[str, Any], width: int | None) -> list[Line]:
-    """Return the table of backups, followed by a line for each failed drill."""
+    """Return the table of backups, followed by a line for each failed drill (test restore)."""
     if not body["backups"]:
         return [Line(f"no backups at {body['target']} yet")]
     rows = [_row(entry) for entry in body["backups"]]
@@ -120,19 +121,21 @@ def _row(backup: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _drill_cell(drill: Mapping[str, Any] | None) -> str:
+    """Format the result of a backup's drill (test restore), or return "" if it had none."""
     if drill is None:
         return ""
     return f"restored in {drill['seconds']:.1f} s" if drill["passed"] else "FAILED"
 
 
 def _member_cell(backup: Mapping[str, Any]) -> str:
+    """Name the member that the backup came from, and say if it had left or had no quorum."""
     if backup.get("leftover"):
         return f"{backup['member']} (former member)"
     return f"{backup['member']} (no quorum)" if backup["survivor"] else str(backup["member"])
 
 
 def _select(client: Client, values: Values, *, snapshot_alone: bool) -> Selection:
-    """Find the backup or the moment that the flags select."""
+    """Find the backup, or the point in time, that -backup and -at select."""
     location = Location(target.repository_config(RepositoryConfig, client, values))
     name = values["backup"]
     return select(client.connection, location, name, values["at"], snapshot_alone=snapshot_alone)
@@ -164,6 +167,7 @@ def _verify(client: Client, values: Values, output: Output) -> None:
 
 
 def _document(plan: Plan, rebuilt: Rebuilt) -> dict[str, Any]:
+    """Return the JSON output for a snapshot that was rebuilt from a backup and its change log."""
     return {
         "name": plan.base.name,
         "revision": rebuilt.revision,
@@ -191,6 +195,7 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
 
 
 def _describe_drill(drill: Rehearsal) -> str:
+    """Describe a successful test restore.  The text follows a line that names the backup."""
     compared = drill.hash_compared or drill.log_matches
     hashed = "matches the members' hash" if compared else "was not compared"
     return (

@@ -71,6 +71,7 @@ def _period(client: Client, values: Values) -> Period:
     """Return the period between -since and -until.  Raises BadUsage if they are reversed."""
     reporter = client.connection.reporter
     since, until = (report_moment(reporter, values[flag]) for flag in ("since", "until"))
+    # Each bound is either a time or a revision, and its other field is 0.
     if since and until and (0 < until.time < since.time or 0 < until.revision < since.revision):
         raise BadUsage(f"-until ({until}) is before -since ({since})")
     return Period(since=since, until=until)

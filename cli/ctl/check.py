@@ -45,15 +45,15 @@ _COLOURS = {Outcome.WARNING: YELLOW, Outcome.FAILED: RED}
 
 
 def read_file(path: str, _overrides: Mapping[str, Setting]) -> Mapping[str, Setting]:
-    """Accept the keys of the scheduler and the proxy.  `_is_proxy` rejects a mixture."""
+    """Read a -config file, which may be a scheduler's or a proxy's.  `_is_proxy` tells which."""
     return config_file.read((*scheduler_flags.FLAGS, *_ONLY_PROXY_FLAGS), path)
 
 
 def _is_proxy(values: FlagValues) -> bool:
-    """Return whether the settings are a proxy's.  Raises BadUsage if some are a scheduler's.
+    """Return whether the settings are for a proxy, not a scheduler.  Raises BadUsage for a mix.
 
-    If both programs accept them, the file's name decides.  Variables do not count, because one
-    environment may serve both programs.
+    If both programs accept them, the config file's name decides.  Environment variables do not
+    count, because one environment may serve both programs.
     """
     settings = values.settings
     names = {name for name in settings if settings[name].name != f.variable(name)}
@@ -67,6 +67,8 @@ def _is_proxy(values: FlagValues) -> bool:
 
 
 def _scheduler_results(values: FlagValues) -> Iterator[Result]:
+    """Run the checks of a scheduler's configuration, and return their results."""
+
     def warnings(config: SchedulerConfig) -> list[str]:
         ignored = f.no_effect_warnings(scheduler_flags.FLAGS, values, os.environ)
         return ignored + scheduler_flags.warnings(config, values)
@@ -75,6 +77,7 @@ def _scheduler_results(values: FlagValues) -> Iterator[Result]:
 
 
 def _proxy_results(values: FlagValues) -> Iterator[Result]:
+    """Run the checks of a proxy's configuration, and yield their results."""
     proxy_values = f.parse_settings(proxy_flags.FLAGS, values.settings)
     try:
         config = f.to_config(ProxyConfig, proxy_values)
@@ -86,7 +89,7 @@ def _proxy_results(values: FlagValues) -> Iterator[Result]:
 
 
 def check(_client: Client, values: FlagValues, output: Output) -> None:
-    """Print each result as soon as it is known.  Raises EtcdMesosError if a check has failed."""
+    """Check a scheduler's or proxy's setup, printing each result.  Raises EtcdMesosError."""
     if not (values["config"] or values["master"]):
         raise BadUsage("-config is missing: set it to the file of a scheduler or a proxy")
     if values["timeout"] <= 0:
@@ -97,6 +100,7 @@ def check(_client: Client, values: FlagValues, output: Output) -> None:
     results = []
     for result in run(values):
         if result.outcome is Outcome.FAILED and result.message.startswith("-"):
+            # The message is about a flag, so add the file and line that set it.
             result = evolve(result, message=values.with_location(result.message))
         results.append(result)
         if output.form == "table":

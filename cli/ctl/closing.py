@@ -14,7 +14,7 @@ from .output import Line, Output, Values
 
 
 def close(client: Client, values: Values, output: Output) -> None:
-    """Stop all writes, and return once the backup target has every one of them."""
+    """Make the cluster read-only for a move, and wait until all its writes are backed up."""
     if values["dry_run"]:
         show_dry_run(client.dry_run.close_cluster(), output)
         return
@@ -29,7 +29,11 @@ def close(client: Client, values: Values, output: Output) -> None:
 
 
 def reopen(client: Client, values: Values, output: Output) -> None:
-    """Remove the closed mark, and return once the cluster takes writes again."""
+    """Make a cluster writable again after `close` has made it read-only, and wait for that.
+
+    This removes the "closed" mark, which tells a restore that the change log has every write.  With
+    -force, writes resume even if the mark cannot be removed.
+    """
     if values["dry_run"]:
         show_dry_run(client.dry_run.reopen_cluster(force=values["force"]), output)
         return

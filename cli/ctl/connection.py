@@ -51,10 +51,10 @@ class _Printer(Reporter):
 
 
 def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:
-    """Return the token, or the reason why there is none.
+    """Return the admin token, or a Token that says why there is none.
 
-    Raises BadUsage only for a bad file on the command line.  Variables and -config apply to all
-    commands, and those that only read need no token.
+    A bad token file raises BadUsage only if it comes from the command line alone.  The environment
+    and -config apply to all commands, and those that only read need no token.
     """
     path = values["token_file"]
     if not path:

@@ -88,7 +88,7 @@ def _normalized(term: str) -> str:
 
 
 def _entries_for_status(status: Mapping[str, Any], glossary: tuple[Entry, ...]) -> list[Entry]:
-    """Return an entry for the current phase, and one for each current reason and finding."""
+    """Return explanations of the status: its phase, its reasons, and its findings (problems)."""
     by_kind_and_name = {(entry.kind, entry.name): entry for entry in glossary}
     finding_names = {item["reason"]: item["name"] for item in status["findings"]}
     entries = [by_kind_and_name["phase", status["phase"]]]
@@ -96,6 +96,7 @@ def _entries_for_status(status: Mapping[str, Any], glossary: tuple[Entry, ...]) 
     other_findings = [item for item in status["findings"] if item["reason"] not in codes]
     for reason in (*status["reasons"], *other_findings):
         code = reason["reason"]
+        # Prefer the advice for the finding that has this reason code over that for the code.
         entry = by_kind_and_name.get(
             ("finding", finding_names.get(code, "")), by_kind_and_name.get(("reason", code))
         )
@@ -147,7 +148,7 @@ def _alerts() -> Iterator[Entry]:
 
 
 def _parse_advice(text: str) -> tuple[str, tuple[str, ...]]:
-    """Return an Entry's `do` and `steps`.  Advice that is only a link becomes that section."""
+    """Return advice as (plain text, ()), or as ("", a manual section) if it only links to one."""
     if match := re.fullmatch(rf"See {LINK.pattern}", text):
         return "", tuple(section(match[2]))
     return strip_markup(text), ()

@@ -35,7 +35,11 @@ _ADMIN_INTERFACE_FLAGS = (
 def read(
     command: Command, environment: Mapping[str, str], path: str, overrides: Mapping[str, Setting]
 ) -> dict[str, Setting]:
-    """Return the file's settings for `command`.  Raises BadUsage and Unavailable."""
+    """Return the settings for `command` in the -config file.  Raises BadUsage and Unavailable.
+
+    If it is a scheduler's file, the address and credentials for reaching that scheduler are derived
+    from it.  `overrides` has the settings from the command line and the environment.
+    """
     settings = config_file.read(KEYS, path)
     if command.offline:
         return {name: settings[name] for name in settings if name not in _CONNECTION_FLAGS}

@@ -31,7 +31,10 @@ FLAGS = (
 
 
 def read_file(_path: str, overrides: Mapping[str, Setting]) -> Mapping[str, Setting]:
-    """Ignore the variable for -config: a new cluster must not inherit another one's secrets."""
+    """Read no config file, because a new cluster must not inherit another one's secrets.
+
+    -config on the command line raises BadUsage, and its environment variable is ignored.
+    """
     if overrides[f.CONFIG.name].name != f.CONFIG.variable:
         raise BadUsage("init reads no -config: pass the settings as flags")
     return {}

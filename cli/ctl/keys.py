@@ -47,6 +47,7 @@ class ProgressPrinter:
 
 
 def keys_json(names: KeyNames) -> dict[str, Any]:
+    """Return the number of keys and the first keys' names, for JSON output."""
     return key_names_json(Names(names.count, list(names.first)))
 
 

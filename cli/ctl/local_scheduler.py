@@ -19,7 +19,10 @@ from etcdmesos.errors import EtcdMesosError
 
 
 def local_defaults(default_admin: str, etc: Path = Path("/etc")) -> dict[str, str]:
-    """Return the values of -admin and -admin-ca-file, or nothing if their defaults apply."""
+    """Return -admin and -admin-ca-file for the scheduler that is configured on this machine.
+
+    Return {} unless there is exactly one, or if something else listens at `default_admin`.
+    """
     schedulers = list(_configured_schedulers(etc))
     if not schedulers:
         return {}

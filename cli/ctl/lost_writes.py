@@ -37,7 +37,10 @@ FLAGS = (
 
 
 def lost_writes(client: Client, values: Values, output: Output) -> None:
-    """List the lost writes or, with -put-back, put them back.  Raises EtcdMesosError."""
+    """List the writes that a former member has and the cluster lacks.  Raises EtcdMesosError.
+
+    With -put-back, write them to the cluster instead.
+    """
     _check_flags(values)
     try:
         with plan_lost_writes(
@@ -75,6 +78,7 @@ def _check_flags(values: Values) -> None:
 
 
 def _write_document(write: LostWrite) -> dict[str, Any]:
+    """Return the JSON object that describes one lost write."""
     return {
         "key": key_text(write.key),
         "write": "delete" if write.deleted else "put",

@@ -20,7 +20,7 @@ _LIST_ITEM = re.compile(r"(- |\d+\. )")
 
 
 def section(address: str) -> list[str]:
-    """Return a line for each paragraph, item and row, or [] if the section does not exist."""
+    """Return the manual's section at `page.md#anchor` as plain lines, or [] if there is none."""
     page, _, anchor = _current_address(address.removeprefix("docs/")).partition("#")
     try:
         lines = _without_fences(read(page).splitlines())
@@ -105,6 +105,7 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
             paragraph = ""
         if line.startswith("|"):
             cells = list(filter(None, map(str.strip, re.split(r"(?<!\\)\|", line)[1:-1])))
+            # A table's header becomes a caption, and its rows a list.  The `---` row is dropped.
             if not in_table and cells:
                 yield strip_markup(f"{', '.join(cells)}:", page)
             elif "".join(cells).strip("-"):

@@ -81,7 +81,7 @@ def forget(client: Client, values: Values, output: Output) -> None:
 
 
 def reseed(client: Client, values: Values, output: Output) -> None:
-    """Start a new cluster from a survivor, or show what that would do."""
+    """Start a new cluster from a surviving member's data, or show what that would do."""
     loss = "Writes that the new cluster cannot recover are lost, even if they were acknowledged."
     if _should_proceed(
         client, values, output, lambda: client.dry_run.reseed(values["member"]), loss
@@ -114,12 +114,12 @@ def pause(client: Client, values: Values, output: Output) -> None:
 
 
 def acknowledge(client: Client, values: Values, output: Output) -> None:
-    """Accept and clear a finding."""
+    """Clear a finding (a problem that the status reports) that the operator has accepted."""
     show_operation(client.acknowledge(values["finding"]), output)
 
 
 def resume(client: Client, _values: Values, output: Output) -> None:
-    """End the pause."""
+    """Let a paused scheduler change the cluster again."""
     show_operation(client.resume(), output)
 
 
@@ -155,12 +155,15 @@ def resize(client: Client, values: Values, output: Output) -> None:
 
 
 def move_in(client: Client, values: Values, output: Output) -> None:
-    """Replace the external members with members on Mesos."""
+    """Replace the members that run outside Mesos with members on Mesos."""
     show_operation(client.move_in(), output, wait=values["wait"])
 
 
 def move_out(client: Client, values: Values, output: Output) -> None:
-    """Move the cluster out.  Stdout has only the command that starts the next external member."""
+    """Take the next step in moving the cluster off Mesos, to members that the operator starts.
+
+    Stdout has only the command that starts the next of those members.
+    """
     if values["dry_run"]:
         show_dry_run(client.dry_run.move_out(values["member"]), output)
         return

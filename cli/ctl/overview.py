@@ -51,17 +51,18 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     members = (
         [Line(), *member_table(status, MEMBER_COLUMNS, now, width)] if status["members"] else []
     )
-    facts = [
+    details = [
         *_backup_facts(status, now),
         *_security_facts(status),
         *_scheduler_facts(status),
         *(_verbose_facts(status, now) if verbose else ()),
     ]
-    bottom = [*members, Line(), *_labelled(facts)]
+    bottom = [*members, Line(), *_labelled(details)]
     problems = list(_problem_lines(status, now))
     proxies = _labelled(_proxy_facts(status, verbose=verbose))
     advice = _mark_gone_advice(status)
     if not verbose:
+        # To fit the screen, shorten the advice, then the proxies, then the problems.
         free_rows = math.inf if width is None else SCREEN[1] - 2 - _row_count([*top, *bottom])
         if advice and _row_count([*advice, *_truncate_to_rows(problems, 0)]) > free_rows:
             advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
@@ -73,7 +74,7 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
 
 
 def _mark_gone_advice(status: Status) -> list[Line]:
-    """Return the commands that mark lost agents as gone, after their warning."""
+    """Return the scheduler's advice, if any, on marking lost agents as gone in Mesos."""
     advice = status.get("mark_gone")
     if advice is None:
         return []
@@ -82,15 +83,17 @@ def _mark_gone_advice(status: Status) -> list[Line]:
 
 
 def _labelled(facts: Iterable[tuple[str, str]]) -> list[Line]:
+    """Format (label, text) pairs as aligned lines."""
     return [Line(f"{name + ':':<12}{text}") for name, text in facts]
 
 
 def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
-    """Yield the verdict, the next step, and a warning about any data loss.
+    """Yield the cluster's overall health, the scheduler's next step, and any data loss warning.
 
     Without `now`, times are absolute, so that the lines change only when something happens.
     """
     if "verdict" not in status:
+        # An older scheduler reports only its phase.
         yield Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}")
         yield from [Line(describe_current_step(status["under_way"]))] if status["under_way"] else []
         return
@@ -113,7 +116,7 @@ def stable_lines(status: Status, now: datetime) -> Iterator[Line]:
 
 
 def _headline(status: Status, now: datetime | None) -> Line:
-    """Return the first line: the cluster's name, its verdict, and since when that applies."""
+    """Return the first line: the cluster's name, its overall health, and since when it applies."""
     verdict = status["verdict"]
     since = ""
     if verdict["since"] and now is not None:
@@ -135,10 +138,16 @@ def _next_step_label(due_at: str, now: datetime | None) -> str:
 
 
 def _problem_lines(status: Status, now: datetime) -> Iterator[Line]:
+    """Yield a line for each thing that needs the operator's attention.
+
+    These are detected problems (findings), data of former members (leftovers), a recent restore,
+    and standby schedulers that differ from the active one.
+    """
     if status["role"] != LEADER:
         yield Line("This scheduler is not active, so it only shows the stored state.", YELLOW)
     yield from map(Line, (status.get("next") or {}).get("details", ()))
     for finding in sorted(status["findings"], key=lambda item: item["name"] in _SECONDARY_FINDINGS):
+        # Skip what the summary states.  It does not mention a read-only alarm that was left on.
         if finding["name"] not in _FINDINGS_IN_SUMMARY or finding["reason"] == "closing_alarm_left":
             yield Line(f"{finding['name']}: {finding['text']}", YELLOW)
     for leftover in status.get("leftovers", ()):
@@ -175,7 +184,7 @@ def _row_count(lines: list[Line]) -> int:
 
 
 def _external_member_lines(external: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:
-    """Yield the command that starts an external member, and the members that may be stopped."""
+    """Yield which members outside Mesos the operator must start, and which may be stopped."""
     if external is None:
         return
     if external["start"] and width is None:
@@ -189,6 +198,7 @@ def _external_member_lines(external: Mapping[str, Any] | None, width: int | None
 
 
 def _backup_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the newest backup, the restorable period, and unstored writes."""
     backups = status["backups"]
     if backups is None:
         yield "Backups", "off (set -backup-url)"
@@ -207,6 +217,7 @@ def _backup_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
 
 
 def _security_facts(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the status line about TLS and authentication."""
     if (security := status.get("security")) is not None:
         tls = security["tls"].replace("partial", "not enforced")
         authentication = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
@@ -214,6 +225,7 @@ def _security_facts(status: Status) -> Iterator[tuple[str, str]]:
 
 
 def _scheduler_facts(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the status line of each scheduler, active or standby."""
     schedulers = status.get("schedulers", ())
     for scheduler in schedulers:
         text = f"{_scheduler_name(scheduler)}, version {scheduler['version'] or 'unknown'}"
@@ -226,6 +238,7 @@ def _scheduler_name(scheduler: Mapping[str, Any]) -> str:
 
 
 def _proxy_facts(status: Status, *, verbose: bool) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the status line of each proxy."""
     for proxy in status.get("proxies", ()):
         name = f"{proxy['host']} ({proxy['address']})"
         listen = f", listens on {proxy['listen']}" if verbose else ""
@@ -248,6 +261,7 @@ def _proxy_summary(status: Status) -> Iterator[tuple[str, str]]:
 
 
 def _verbose_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the lines that only `status -v` shows."""
     yield "Phase", f"{status['phase']} since {status['phase_since']}"
     yield (
         "Cluster",
@@ -260,6 +274,7 @@ def _verbose_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     master = status["master"] or "no Mesos master"
     yield "Framework", f"{status['framework_id'] or 'not registered'} at {master}"
     yield from (("Reseed", reseed["text"]) for reseed in status["reseeds"][-1:])
+    # A recent restore is already listed among the problems.
     yield from (
         ("Restore", restore["text"])
         for restore in status["restores"][-1:]
@@ -279,6 +294,7 @@ def member_table(
 
 
 def _member_row(status: Status, member: Mapping[str, Any], now: datetime) -> dict[str, Any]:
+    """Return a member's table row.  Only the active scheduler knows the member's state."""
     return {
         **member,
         "role": "leader" if member["leader"] else member["role"],
@@ -295,6 +311,7 @@ def _member_state(status: Status, member: Mapping[str, Any]) -> str:
     if status["phase"] == "uninstalling":
         external = (status.get("outside") or {"members": ()})["members"]
         return "outside" if member["name"] in external else "ending"
+    # Show the member's first problem, or else its pending restart, or else its lifecycle step.
     finding_names = (f["name"] for f in status["findings"] if f["member"] == member["name"])
     return str(next(finding_names, "restarting" if member["renewal"] else member["step"]))
 

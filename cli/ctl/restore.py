@@ -89,10 +89,12 @@ def _cancel(client: Client, values: Values, output: Output) -> None:
 
 
 def _restore_cluster(client: Client, values: Values, output: Output) -> None:
+    """Ask the scheduler to restore the whole cluster, or with -dry-run show what it would do."""
     _check_cluster_flags(values)
     connection, request = client.connection, f.to_config(RestoreRequest, values)
     waits = values["wait"] and not values["dry_run"]
     if waits and (running := cluster_restore.in_progress(connection, request)):
+        # The restore is already running, so only wait for it.
         show_operation(running, output, wait=True)
         return
     cluster_restore.require_support(connection, request)
@@ -106,10 +108,12 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
 
 
 def _check_cluster_flags(values: Values) -> None:
+    """Reject or warn of flags that do not apply to a restore of the whole cluster."""
     for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} requires -prefix or -key")
     if values["at"] and values["dry_run"]:
+        # This dry run reads the backups itself, so the flags below do have an effect.
         return
     for flag in backup_flags.SOURCE_FLAGS:
         if values[flag.key] and flag.name not in values["from_file"]:
@@ -122,6 +126,7 @@ def _check_cluster_flags(values: Values) -> None:
 
 
 def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Output) -> None:
+    """Print what a restore would do.  With -at, read the backups to find its revision."""
     preview = client.dry_run.restore(**asdict(request, recurse=False))
     if request.at is None:
         show_dry_run(preview, output)
@@ -136,7 +141,10 @@ def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Ou
 
 
 def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
-    """Ask before a whole cluster is restored.  Without a question, still warn of a repeat."""
+    """Ask the operator to confirm a restore of the whole cluster.
+
+    If there is no prompt, as with -yes, only warn if the same restore was done before.
+    """
     client.connection.require_token()
     if not must_confirm(values):
         if request.over_living and (
@@ -145,7 +153,8 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
             print_stderr(warning)
         return
     preview = client.dry_run.restore(**asdict(request, recurse=False))
-    # A restore reads the target again and honours -older, so it may find a backup after all.
+    # If the dry run found no backup, only warn: the real restore lists the backups again and
+    # honours -older, so it may find one.
     if preview.refused and preview.document["backup"] is not None:
         raise Refused(preview.refused)
     loss = "This replaces all data: the cluster loses every write after the restored revision."
@@ -153,7 +162,10 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
 
 
 def _show_with_choice(operation: Restore, output: Output, *, wait: bool = False) -> None:
-    """Print the revision for -at.  Even without `wait`, wait until the scheduler has chosen it."""
+    """Wait until the scheduler has chosen the revision for -at, and print that revision.
+
+    With `wait`, also wait until the restore has finished.
+    """
     text = operation.message
     output.note(text)
     choice = operation.await_choice()
@@ -170,6 +182,7 @@ def _show_with_choice(operation: Restore, output: Output, *, wait: bool = False)
 
 
 def _restore_keys(client: Client, values: Values, output: Output) -> None:
+    """Copy the keys of -prefix or -key from a backup into the running cluster."""
     flag = "-prefix" if values["key"] is None else "-key"
     if values["over_living"] or values["older"]:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
@@ -198,7 +211,9 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
 
 
 def _document(result: RestoredKeys) -> dict[str, Any]:
-    # These fields say what had happened to the keys since the backup.
+    """Return the JSON output of a key restore."""
+    # The JSON names say what had happened since the backup: a key that the restore created had been
+    # "deleted", and one that it deleted was "new".
     written = {"deleted": result.created, "changed": result.overwritten, "new": result.deleted}
     return {
         "same": result.unchanged,

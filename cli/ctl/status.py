@@ -78,6 +78,7 @@ def _follow(client: Client, lines: Callable[[Status], list[Line]], output: Outpu
     previous: set[str] = set()
     for message in client.connection.follow("status"):
         if message.kind == "cut":
+            # The connection to the scheduler was lost.
             print_stderr(f"{message.body}: trying again")
             continue
         now = datetime.now(UTC)
@@ -137,6 +138,7 @@ def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
         return
     for message in client.connection.follow("event"):
         if message.kind == "cut":
+            # The connection to the scheduler was lost.
             print_stderr(f"{message.body}: trying again")
         elif matches(message.body):
             output.show_stream_item(message.body, [event_line(message.body)])
@@ -253,7 +255,7 @@ _SECRETS = (
 
 
 def report(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """Write the report's archive, and print what it contains.  Raises EtcdMesosError."""
+    """Write a .tar.gz of the status, metrics and logs, without secrets.  Raises EtcdMesosError."""
     status = client.get("status")
     now = datetime.now(UTC)
     name = f"etcd-mesos-report-{status['cluster_name']}-{now:%Y%m%dT%H%M%SZ}"

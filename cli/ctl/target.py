@@ -45,8 +45,9 @@ READING_FLAGS = f.group(
 def repository_config(config_class: type[Config], client: Client, values: Values) -> Config:
     """Return the config for reading backups.  Raises BadUsage.
 
-    A `backup_url` bypasses the scheduler, which alone knows of the last seconds of the change log.
-    So the one from -config is dropped if the scheduler responds and uses the same folder.
+    With a `backup_url`, backups are read without the scheduler, which alone knows of the last
+    seconds of the change log.  So a URL that only comes from the -config file is dropped if the
+    scheduler responds and uses the same folder.
     """
     config = f.to_config(config_class, values)
     url = target_url(config) if "backup-url" in values["from_file"] else None
@@ -59,6 +60,7 @@ def repository_config(config_class: type[Config], client: Client, values: Values
 
 
 def _is_on_other_server(source: str, url: TargetUrl) -> bool:
+    """Return whether the backup `source` is on a server that must not get `url`'s credentials."""
     is_remote = "://" in source and not source.startswith("file:")
     return is_remote and not url.may_share_credentials(TargetUrl.parse(source.rpartition("/")[0]))
 

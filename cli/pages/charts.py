@@ -39,6 +39,7 @@ FUNCTIONS: Mapping[str, Mapping[str, Callable[..., Any]]] = {
 
 
 def page(path: Path) -> str:
+    """Return the Markdown page for the state chart in the YAML file at `path`."""
     definition = parse(path.read_text(encoding="utf-8"), str(path))
     return "\n".join([markdown(definition), *_source_files_section(definition)])
 

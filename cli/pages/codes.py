@@ -35,6 +35,7 @@ under `about`.  The key is the placeholder's name, with these exceptions:
 
 
 def page() -> str:
+    """Return the Markdown reference of the problems and reason codes that the status reports."""
     advice = read_advice()
     topics = _codes_by_topic()
     contents = " ·\n".join(map(md.link, ("Findings", *topics, "Placeholders")))
@@ -61,7 +62,7 @@ def page() -> str:
 
 
 def _codes_by_topic() -> dict[str, list[Code]]:
-    """Group the codes by the comment above them."""
+    """Group the members of `Code` by the heading comments in that enum's source."""
     _, *parts = re.split(r"\n\n    # (.+)", inspect.getsource(Code))
     return {
         title: [Code[name] for name in re.findall(r"^    (\w+) = ", source, re.MULTILINE)]
@@ -83,6 +84,7 @@ def _topic_section(title: str, codes: Sequence[Code], advice: Advice) -> Iterato
 
 
 def _action_cell(code: Code, advice: Advice) -> str:
+    """Return the "what to do" cell: the code's advice, or a link to its row under Findings."""
     if finding := advice.finding_of(code):
         return f"See {md.link('Findings', md.code_list(finding.names))}"
     return _relink(advice.action(code))

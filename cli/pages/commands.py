@@ -26,6 +26,7 @@ _ACCEPTS_SCHEDULER_FLAGS = f"It also accepts all flags of {md.link(scheduler_fla
 
 
 def page() -> str:
+    """Return the Markdown reference of all programs, with their commands and flags."""
     rows = [(md.link(name, f"`{name}`"), summary) for name, summary, _ in PROGRAMS]
     blocks = [INTRODUCTION, md.table(("program", "what it does"), rows)]
     tables = FlagTables()

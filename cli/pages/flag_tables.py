@@ -41,13 +41,13 @@ class FlagTables:
         """The heading above each row that has been written."""
 
     def table(self, heading: str, flags: Iterable[Flag]) -> str:
-        """Return the table of the flags that are new.  The caller puts it below `heading`."""
+        """Return a table of the flags that are not described yet, to go below `heading`."""
         new = {row: heading for row in map(_row, flags) if row not in self._headings}
         self._headings |= new
         return md.table(("flag", "default", "description"), new)
 
     def groups(self, flags: Sequence[Flag]) -> Iterator[str]:
-        """Yield a heading and a table for each named group that has new flags."""
+        """Yield a heading and a table for each group with flags that are not described yet."""
         for title in dict.fromkeys(flag.group for flag in flags if flag.group):
             if table := self.table(title, (flag for flag in flags if flag.group == title)):
                 yield from (f"### {title}", table)

@@ -90,7 +90,7 @@ def _faults_in(module: str) -> list[type[Fault]]:
 
 
 def _fault_row(fault: type[Fault]) -> tuple[str, str]:
-    """Describe a fault, and the arguments that it has besides `pick` and `seconds`."""
+    """Return a fault's table row, without the arguments that all faults have in common."""
     lines = [_first_paragraph(fault.__doc__ or "")]
     if attrs.fields_dict(fault).keys() != attrs.fields_dict(Fault).keys():
         common = _argument_rows(Fault)

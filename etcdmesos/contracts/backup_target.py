@@ -142,8 +142,10 @@ class BackupTargetContract:
         assert log.files() == ("late.seg",)
 
     def test_two_schedulers_write_to_one_subfolder(self, open_target: OpenTarget) -> None:
-        """This happens during a takeover.  The listing must be complete after each has written
-        once more."""
+        """Two schedulers write at the same time during a failover.
+
+        The listing may miss files at first, but must be complete once each has written again.
+        """
         logs = [open_target().below(LOG) for _ in range(2)]
 
         def write(writer: int) -> None:
@@ -160,12 +162,12 @@ class BackupTargetContract:
 
 
 def _content(size: int) -> bytes:
-    """Bytes without a repeating pattern, so that swapped parts are noticed."""
+    """Return `size` bytes without a repeating pattern, so that swapped parts are noticed."""
     return shake_128().digest(size)
 
 
 def _summary(content: bytes) -> str:
-    """A short description of `content`, for a readable failure."""
+    """Return the length and hash of `content`, to keep a failed assertion readable."""
     return f"{len(content)} bytes, SHA-256 {sha256(content).hexdigest()}"
 
 

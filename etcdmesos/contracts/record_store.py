@@ -37,13 +37,13 @@ class RecordStoreContract:
 
     @pytest.fixture
     def new_store(self, open_store: OpenStore) -> Iterator[OpenStore]:
-        """Calls `open_store`, and closes the stores after the test."""
+        """Yield a function that opens a store.  All its stores are closed after the test."""
         with ExitStack() as stores:
             yield lambda: stores.enter_context(closing(open_store()))
 
     @pytest.fixture
     def damage(self, new_store: OpenStore) -> Damage:
-        """A function that replaces the stored record with data that cannot be decoded."""
+        """Return a function that replaces the stored record with data that cannot be decoded."""
 
         def save_invalid_record() -> None:
             store = new_store()
@@ -114,6 +114,7 @@ class RecordStoreContract:
 
     @pytest.mark.parametrize("seed", range(10))
     def test_random_calls_behave_as_compare_and_set(self, new_store: OpenStore, seed: int) -> None:
+        """A save succeeds only if its store has seen the latest record, and otherwise conflicts."""
         random = Random(seed)  # noqa: S311 - a repeatable order of calls
         stores = [new_store() for _ in range(3)]
         stored: Record | None = None
@@ -185,7 +186,7 @@ class RecordStoreContract:
     def test_put_aside_archives_valid_and_damaged_records(
         self, new_store: OpenStore, damage: Damage
     ) -> None:
-        """`put_aside` needs no load, and returns a new name each time."""
+        """`put_aside` renames the record without loading it, and uses a new name each time."""
         new_store().save(FIRST)
         names = []
         for damaged in (False, False, True, True):
@@ -200,6 +201,7 @@ class RecordStoreContract:
         assert len(set(names)) == len(names)
 
     def test_put_aside_fails_on_empty_storage(self, new_store: OpenStore) -> None:
+        """`put_aside` archives the record by renaming it, so there must be one."""
         with pytest.raises(StoreUnavailable):
             new_store().put_aside()
 
@@ -222,7 +224,10 @@ class FencedRecordStoreContract(RecordStoreContract):
     def test_a_recreated_record_is_fenced(
         self, new_store: OpenStore, removal: str, record: Record
     ) -> None:
-        """Both records were saved equally often, so versions that start again would match."""
+        """A store that knows only a removed record cannot change the one that has replaced it.
+
+        Each record is saved once, so a version counter that restarts would wrongly match.
+        """
         writer, reader, other = new_store(), new_store(), new_store()
         writer.save(FIRST)
         _await_record(reader, FIRST)

@@ -27,9 +27,9 @@ class Account:
 
     @classmethod
     def for_services(cls, name: str = "") -> Self:
-        """Return the account `name`.  Raises BadUsage.
+        """Return the account `name`, for the systemd services to run as.  Raises BadUsage.
 
-        The default is SERVICE_USER if that exists and root asks, and otherwise the current user.
+        The default is SERVICE_USER if it exists and we run as root, and otherwise the current user.
         """
         uid = os.geteuid()
         if name or uid == 0:
@@ -51,7 +51,10 @@ class Account:
         return self.uid == os.geteuid()
 
     def can(self, action: Action, path: Path) -> bool:
-        """Test access as this user, so that ACLs and file servers count.  This requires root."""
+        """Return whether this account may read, write or run `path`.  This requires root.
+
+        It runs `test` as that user, so that ACLs and file servers count.
+        """
         option = {"read": "-r", "write": "-w", "run": "-x"}[action]
         command = ["/bin/sh", "-c", f'test {option} "$0"', str(path)]
         groups = os.getgrouplist(self.name, self.gid)

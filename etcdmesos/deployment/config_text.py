@@ -38,7 +38,10 @@ PROXY: Sections = {
 
 
 def config_text(program: str, sections: Sections, settings: FlagTexts) -> str:
-    """Return the content of the file for `program`."""
+    """Return the YAML config file for `program`, with its settings grouped under comments.
+
+    `sections` maps each comment to the prefixes of the keys that belong under it.
+    """
     text = f"# Keys are the flags of {program}.  Paths are relative to this file.\n"
     remaining = dict(settings)
     for comment, prefixes in {**sections, "Other settings.": ("",)}.items():
@@ -57,5 +60,6 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _entry(key: str, value: str | tuple[str, ...]) -> str:
+    """Format one setting as YAML, with the items of a list indented."""
     text = yaml.dump({key: value}, Dumper=_Dumper, width=math.inf)
     return textwrap.indent(text, "  ", lambda line: line.startswith("- "))

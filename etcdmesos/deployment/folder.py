@@ -47,7 +47,10 @@ class ClusterFolder:
 
 
 def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> ClusterFolder:
-    """Write a cluster's files, or nothing.  `chosen` has absolute paths.  Raises BadUsage."""
+    """Write a new cluster's configs, secrets and systemd units into `folder`, all or nothing.
+
+    `chosen` has the flags that the operator has set, with absolute paths.  Raises BadUsage.
+    """
     folder, now = Path(os.path.abspath(folder)), datetime.now(UTC).timestamp()
     if not str(folder).isprintable():
         raise BadUsage(f"{str(folder)!r} has characters that systemd rejects: choose another name")
@@ -89,6 +92,7 @@ def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> C
 
 
 def _restore_also_needs(config: SchedulerConfig) -> str:
+    """Describe what a restore at another site needs besides the config folder, or return ""."""
     target = target_url(config)
     assert target is not None
     if target.scheme == "file":
@@ -101,7 +105,7 @@ def _restore_also_needs(config: SchedulerConfig) -> str:
 def _write_secrets(
     new: NewFiles, folder: Path, planned: Plan, chosen: FlagTexts, parse: Parse
 ) -> SchedulerSetup:
-    """Write the files that the settings name, and read them back as the scheduler will."""
+    """Write the token, keys and certificates, and read them back as the scheduler will."""
     paths = {flag: str(folder / file_name(flag)) for flag in planned.files}
     for flag, content in planned.files.items():
         # The file with an operator's certificate may also contain its key.
@@ -112,20 +116,33 @@ def _write_secrets(
         return SchedulerSetup.read(parse({**planned.settings, **paths, "restore-policy": "manual"}))
     except BadUsage as error:
         message = str(error)
-        for flag in paths.keys() & chosen.keys():  # the copy is about to be removed
+        # Name the operator's file: our copy is removed.
+        for flag in paths.keys() & chosen.keys():
             message = message.replace(paths[flag], str(chosen[flag]))
         raise BadUsage(message) from None
 
 
 def _public_keys(setup: SchedulerSetup) -> tuple[str, ...]:
-    """Return the operator's keys.  Add one that the scheduler can decrypt, if drills need that."""
-    chosen = setup.backups.public_keys
-    own = tuple(map(age.public_key_of, setup.backups.private_keys.read()))
-    return chosen if set(own) & set(chosen) else (*own, *chosen)
+    """Return the public keys for which backups are encrypted.
+
+    These are the operator's keys.  If the scheduler has the private key for none of them, its own
+    are added, so that it can decrypt backups to test them.
+    """
+    operator_keys = setup.backups.public_keys
+    scheduler_keys = tuple(map(age.public_key_of, setup.backups.private_keys.read()))
+    return (
+        operator_keys
+        if set(scheduler_keys) & set(operator_keys)
+        else (*scheduler_keys, *operator_keys)
+    )
 
 
 def _proxy_settings(planned: Plan, chosen: FlagTexts) -> FlagTexts:
-    """The proxy gets the operator's access to Mesos, but not the record's new password."""
+    """Return the settings for proxy.yaml.
+
+    The proxy shares the operator's flags for reaching Mesos.  It does not get the ZooKeeper
+    password that was generated for the scheduler's record.
+    """
     shared = [flag for flag in chosen if flag.replace("-", "_") in fields_dict(MasterConfig)]
     return {
         **{flag: planned.settings[flag] for flag in ("cluster-name", "ca-cert-file", *shared)},
@@ -138,9 +155,12 @@ def _proxy_settings(planned: Plan, chosen: FlagTexts) -> FlagTexts:
 
 
 def _give_access(new: NewFiles, account: Account, scheduler: Service) -> None:
-    """Create the scheduler's folders that the account could not create, and verify its access."""
+    """Ensure that `account` can run the scheduler, read its config and write to its folders.
+
+    Folders that the account could not create itself are created for it.  Raises BadUsage.
+    """
     if account.is_current:
-        return  # `check` reports what is missing, and this process could not repair it
+        return  # `etcd-mesos-ctl check` reports missing access, which we could not grant
 
     def require(action: Action, path: Path) -> None:
         if path.exists() and not account.can(action, path):

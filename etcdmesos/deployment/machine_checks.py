@@ -33,7 +33,7 @@ log = get_logger(__name__)
 
 
 def check_secrets(config: SchedulerConfig) -> str:
-    """Read the secrets that no other check uses."""
+    """Check that the etcd user's login and the admin token can be read, and return a summary."""
     read_etcd_user(config)
     if not read_admin_tokens(config):
         log.warning("the scheduler will reject all commands: set -admin-token-file")
@@ -70,7 +70,7 @@ def check_client_certificates(folder: Path, certificates: Certificates, now: flo
 
 
 def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:
-    """Start a test member, as the scheduler does."""
+    """Check that the members' programs are installed, and that etcd starts with their options."""
     programs = find_programs(config, certificates)
     if programs.restorer is None:
         raise Problem(
@@ -93,6 +93,8 @@ def check_disks(config: SchedulerConfig, log_dir: str) -> str:
             require_writable(flag, Path(folder))
     if config.backup_url:
         scratch = Path(config.scratch_dir) if config.scratch_dir else None
+        # A drill (a test restore) needs a scratch folder.  Failing to create one is an error, but
+        # too little space for a full database is only a warning.
         with private_folder(scratch, 0):
             pass
         try:
@@ -119,8 +121,9 @@ def require_writable(flag: str, folder: Path) -> None:
 
 
 def check_ports(config: SchedulerConfig, addresses: Addresses, certificates: Certificates) -> str:
-    """Open both ports, unless a scheduler of this cluster has them."""
+    """Check that the admin and artifact ports are free, or used by this cluster's scheduler."""
     if config.admin_tls and certificates.authority:
+        # Only test that the admin port's certificate can be issued.
         admin_identity(certificates.authority, addresses.listen, addresses.advertised)
     host = bracketed(addresses.advertised)
     try:
@@ -135,15 +138,18 @@ def check_ports(config: SchedulerConfig, addresses: Addresses, certificates: Cer
 
 
 def _scheduler_runs(config: SchedulerConfig, addresses: Addresses) -> bool:
-    """Both schemes are tried, because the running scheduler may have another -admin-tls."""
-    place = f"{bracketed(addresses.listen)}:{config.admin_port}"
+    """Return whether a scheduler of this cluster responds on the admin port.
+
+    Both HTTPS and HTTP are tried, because it may have been started with another -admin-tls.
+    """
+    address = f"{bracketed(addresses.listen)}:{config.admin_port}"
     for scheme in ("https", "http") if config.admin_port else ():
         with suppress(EtcdMesosError, KeyError, TypeError, ValueError):
             ca_file = config.ca_cert_file if scheme == "https" else ""
             identity = (
                 identity_from_files(ca_file, "", "", addresses.advertised) if ca_file else None
             )
-            url = f"{scheme}://{place}/stats"
+            url = f"{scheme}://{address}/stats"
             with request("GET", url, limits=Limits(total=10.0), tls_identity=identity) as response:
                 name: str = json.loads(response.body(16 * MEBIBYTE))["cluster_name"]
                 return name == config.cluster_name

@@ -43,11 +43,13 @@ class NewFiles:
         self.files.append(path)
 
     def _hand_over(self, path: Path) -> None:
+        """Make the services' user account the owner of `path`."""
         if not self._account.is_current:
             os.lchown(path, self._account.uid, self._account.gid)
 
 
 def _remove(remove: Callable[[], None]) -> None:
+    """Call `remove` to clean up after a failure, and ignore any OSError."""
     with suppress(OSError):  # it must not hide the first error
         remove()
 

@@ -51,7 +51,10 @@ class Plan:
 
 
 def with_defaults(chosen: FlagTexts) -> FlagTexts:
-    """Add the safe defaults that depend on no other value.  Raises BadUsage."""
+    """Validate the operator's flags, `chosen`, and add a new cluster's defaults.
+
+    Raises BadUsage.
+    """
     for flag, value in _REQUIRED.items():
         if not chosen.get(flag):
             raise BadUsage(f"-{flag} is missing: set it to {value}")
@@ -64,13 +67,17 @@ def with_defaults(chosen: FlagTexts) -> FlagTexts:
         defaults["volume-size"] = "4GB"
     with suppress(BadUsage):  # `check` reports that etcd is missing
         defaults["etcd-bin"] = os.path.abspath(find_etcd(""))  # systemd has another PATH
+    # `chosen` comes first to keep the order of its keys, and last so that its values win.
     return {**chosen, **defaults, **chosen}
 
 
 def plan(
     folder: Path, chosen: FlagTexts, config: SchedulerConfig, account: Account, now: float
 ) -> Plan:
-    """Complete the `chosen` settings.  `config` has them `with_defaults`.  Raises BadUsage."""
+    """Return all settings of a new cluster, with its generated secrets.  Raises BadUsage.
+
+    `chosen` has the operator's flags, and `config` is the parsed result of `with_defaults(chosen)`.
+    """
     _reject_passwords(config)
     settings = {"cluster-name": config.cluster_name, **with_defaults(chosen)}
     authority = new_authority(now - CLOCK_SKEW_SECONDS, now + CA_LIFETIME)
@@ -93,17 +100,19 @@ def plan(
 
 
 def _members_user(config: SchedulerConfig, account: Account) -> str:
-    """Return a user that every agent has.
+    """Return the Unix user that the members run as: normally "nobody", which every agent has.
 
-    A trial Mesos on this machine works in the operator's folders, which other users cannot enter.
+    With a Mesos on this machine, it is the current user.  Such a trial Mesos works in the
+    operator's folders, which other users cannot enter.
     """
     is_local = all(map(_LOOPBACK.fullmatch, master_hosts(config.master)))
     return account.name if is_local and account.is_current else "nobody"
 
 
 def _record_url(folder: Path, config: SchedulerConfig) -> str:
-    """Return a znode beside that of the masters, or a local folder if no ZooKeeper is known.
+    """Return the default URL at which the scheduler stores its record.
 
+    That is a znode beside that of the Mesos masters, or a local folder if no ZooKeeper is known.
     Each cluster has its own znode, because only the creator of a znode can add children to it.
     """
     if (master := zookeeper_url("master", config.master)) is None:
@@ -122,7 +131,10 @@ def _reject_passwords(config: SchedulerConfig) -> None:
 
 
 def _copies(chosen: FlagTexts) -> Iterator[tuple[str, bytes]]:
-    """Read the operator's files.  With copies of them, the folder is all that a standby needs."""
+    """Yield each `-…-file` flag that the operator has set, with the content of its file.
+
+    The files are copied into the cluster's folder, so that a standby scheduler needs nothing else.
+    """
     for flag, path in chosen.items():
         if flag.endswith("-file") and isinstance(path, str):
             reject_private_key(flag, path, "use the path of a file that contains it")

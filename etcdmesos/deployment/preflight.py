@@ -86,10 +86,10 @@ def preflight(
     seconds: float,
     flag_warnings: Callable[[SchedulerConfig], Sequence[str]],
 ) -> Iterator[Result]:
-    """Yield one result for each check.  Servers have `seconds` to answer.
+    """Test all that a scheduler needs, without starting it, and yield a result for each check.
 
-    `values` has the scheduler's parsed flags.  They need not make a valid SchedulerConfig.
-    `flag_warnings` returns the warnings about how they were typed.
+    `values` has the scheduler's parsed flags, which may be invalid.  Servers have `seconds` to
+    answer.  `flag_warnings` returns warnings about likely mistakes in the flags.
     """
     try:
         config, size_error = _config(values)
@@ -136,13 +136,15 @@ class _Preflight:
         """The newest backup of each cluster of this name that was never uninstalled."""
 
     def checks(self, folder: Path) -> list[Check]:
-        """Return the checks.  `folder` has the cluster's files."""
+        """Return all checks with their dependencies.  `folder` has the cluster's config files."""
 
         def check(name: str, run: Callable[[], str], *needs: str, after: str = "") -> Check:
+            """Define a check that waits for `after`, and is skipped if any of `needs` fails."""
             return Check(
                 name, run, _REMEDIES[name], needs, (after,) if after else (), name not in _REMOTE
             )
 
+        # With invalid disk sizes, the agents' capacity cannot be judged.
         sizes = ("disks",) if self._size_error else ()
         return [
             check("settings", self._check_settings),
@@ -161,13 +163,16 @@ class _Preflight:
         ]
 
     def _check_settings(self) -> str:
+        """Log the warnings about the flags, except those that the check of the disks reports."""
         about_disks = etcd_options(self._config).quota.warnings()
         for warning in (*self._flag_warnings, *warnings(self._config)):
             if warning not in about_disks:
                 log.warning(warning)
+        # If a warning was logged, the report shows it instead of this message.
         return f"no warnings for cluster {self._config.cluster_name}"
 
     def _check_certificates(self) -> str:
+        """Read the CA, and warn if there is none or if it expires soon."""
         self._certificates = Certificates.read(self._config)
         if (authority := self._certificates.authority) is None:
             log.warning("members will accept any client without TLS: set -ca-cert-file")
@@ -189,14 +194,15 @@ class _Preflight:
         return machine_checks.check_disks(self._config, self._log_dir)
 
     def _check_credentials(self) -> str:
+        """Read the logins for Mesos and ZooKeeper, and create the clients that later checks use."""
         self._master = master = MasterAccess.read(self._config)
-        keep = self._resources.enter_context
-        self._sessions = keep(closing(master.sessions()))
-        self._detector = keep(closing(master.detector(self._sessions)))
+        close_later = self._resources.enter_context
+        self._sessions = close_later(closing(master.sessions()))
+        self._detector = close_later(closing(master.detector(self._sessions)))
         reader = MasterReader(
             self._detector, credentials=master.credentials, tls_identity=master.tls_identity
         )
-        self._reader = keep(closing(reader))
+        self._reader = close_later(closing(reader))
         principal = master.credentials.principal if master.credentials else "none"
         url = zookeeper_url(
             "zk-framework-persist", self._config.zk_framework_persist, master.zookeeper_login
@@ -205,6 +211,7 @@ class _Preflight:
         return f"login for Mesos: {principal}; login for the record: {user}"
 
     def _check_master(self) -> str:
+        """Check that the leading Mesos master responds, and accepts our credentials and role."""
         config, master, detector = self._config, self._master, self._detector
         if isinstance(detector, ZooKeeperMaster):
             detector.wait(master.session_timeout)
@@ -220,17 +227,18 @@ class _Preflight:
         return f"{leader} accepts requests from this scheduler"
 
     def _check_record(self) -> str:
-        name, place = self._config.framework, self._config.zk_framework_persist
+        """Check that the scheduler's record can be read and written, in ZooKeeper or a folder."""
+        name, store_url = self._config.framework, self._config.zk_framework_persist
         try:
             if url := self._record_zookeeper:
                 store = ZooKeeperStore(self._sessions.session_for(url), url.path, name)
                 self._record = store.load()
                 store.try_writing()
                 return f"ZooKeeper lets this scheduler read and write {url.path}/{name}"
-            if not place:
+            if not store_url:
                 log.warning("a restart would lose the record: set -zk-framework-persist")
                 return ""
-            folder = directory_of(place) / name
+            folder = directory_of(store_url) / name
             machine_checks.require_writable("zk-framework-persist", folder)
             if folder.exists():
                 self._record = FileStore(folder.parent, name).load()
@@ -248,6 +256,7 @@ class _Preflight:
         return evolve(model, record=record, mesos=evolve(model.mesos, master_state=self._state))
 
     def _check_agents(self) -> str:
+        """Check that the Mesos agents have enough free resources for all members."""
         agents = self._reader.read(AGENTS_PATHS, OffersParser(self._config.mesos_role))
         schedule: Sequence[MachineWindow] = ()
         with suppress(Unreadable):  # the scheduler also works without it
@@ -260,6 +269,7 @@ class _Preflight:
         return machine_checks.check_ports(self._config, addresses, self._certificates)
 
     def _check_backups(self) -> str:
+        """Check that the backup target is writable, and read its list of backups."""
         config, name = self._config, self._config.cluster_name
         self._backups = backups = BackupSetup.read(config, config.mesos_user, None)
         if (access := target_access(config)) is None or backups.open_target is None:
@@ -271,11 +281,19 @@ class _Preflight:
             log.warning("drills and restores cannot decrypt backups: set -backup-private-key-file")
         try_writing(access, name)
         catalogue = CatalogueReader(backups.open_target(), name, CatalogueCache()).read(self._now)
-        self._unended = [line.backups[0].name for line in never_ended(catalogue, config.framework)]
+        # `_check_cluster` needs the newest backup of each earlier cluster that may still run.
+        self._unended = [
+            timeline.backups[0].name for timeline in never_ended(catalogue, config.framework)
+        ]
         encrypted = "encrypted" if backups.public_keys else "not encrypted"
         return f"wrote, read and deleted a test file for {access.url}; backups are {encrypted}"
 
     def _check_cluster(self) -> str:
+        """Describe how the scheduler would start: with an existing cluster, or with a new one.
+
+        Raises Problem if another framework of this name has tasks, or if the record forbids an
+        empty cluster.
+        """
         config = self._config
         setup = SchedulerSetup(
             config=config,
@@ -301,7 +319,8 @@ class _Preflight:
             return f"{config.cluster_name} would start from {flag}, which was not tested"
         if not awaits(model.record, Origin.EMPTY):
             raise Problem(str(empty_bootstrap_blocker(model.record)))
-        # This is no failure, because the scheduler may know of an uninstall that the target missed.
+        # Backups of an earlier cluster cause only a warning: the scheduler may know that it was
+        # uninstalled, even if the backup target does not show that.
         if backups := ",".join(name for name in self._unended if name not in config.start_empty):
             log.warning(Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=backups, flag=""))
         return f"{config.cluster_name} is new, and would start empty"

@@ -43,7 +43,7 @@ _REACH_MEMBERS = "check etcd-mesos-ctl status, and that this machine can reach t
 def check_proxy(
     config: ProxyConfig, *, seconds: float, flag_warnings: Sequence[str]
 ) -> Iterator[Result]:
-    """Yield one result for each check.  Servers have `seconds` to answer."""
+    """Test all that a proxy needs, and yield each result.  Servers have `seconds` to answer."""
     with ExitStack() as resources:
         yield from run_checks(_ProxyChecks(config, resources, flag_warnings).checks(), seconds)
 
@@ -59,7 +59,8 @@ class _ProxyChecks:
         self._flag_warnings = flag_warnings
 
     def checks(self) -> list[Check]:
-        # With -admin-urls, a lookup can succeed without the master.
+        """Return the checks, each with its remedy and the earlier checks that it depends on."""
+        # With -admin-urls, the proxy can find the scheduler without the Mesos master.
         needs = ("settings", "certificates", "credentials" if self._config.admin_urls else "master")
         return [
             Check("settings", self._check_settings, "correct the setting", local=True),
@@ -72,9 +73,11 @@ class _ProxyChecks:
         ]
 
     def _check_settings(self) -> str:
+        """Locate the etcd program for later checks, and log the warnings about the flags."""
         self._etcd = find_etcd(self._config)
         for warning in (*self._flag_warnings, *warnings(self._config)):
             log.warning(warning)
+        # If a warning was logged, the report shows it instead of this message.
         return f"no warnings for the proxy of cluster {self._config.cluster_name}"
 
     def _check_certificates(self) -> str:
@@ -91,12 +94,14 @@ class _ProxyChecks:
         return f"{path} is valid until {iso(until)}"
 
     def _check_credentials(self) -> str:
+        """Read the login for Mesos, and create the master detector that later checks use."""
         self._access = access = MasterAccess.read(self._config)
         sessions = self._resources.enter_context(closing(access.sessions()))
         self._detector = self._resources.enter_context(closing(access.detector(sessions)))
         return f"login for Mesos: {access.credentials.principal if access.credentials else 'none'}"
 
     def _check_master(self) -> str:
+        """Check that the leading Mesos master lists the cluster's framework."""
         access = self._access
         detector = self._detector
         name = self._config.framework
@@ -115,6 +120,7 @@ class _ProxyChecks:
         return f"{detector.leading()} has the framework {name}"
 
     def _check_scheduler(self) -> str:
+        """Check that the active scheduler responds, and keep the result for `_check_members`."""
         finder = cluster_finder(self._config, self._access, self._detector, self._files, self._etcd)
         self._resources.callback(finder.close)
         self._lookup = look_up(finder)
@@ -123,6 +129,7 @@ class _ProxyChecks:
         return f"the active scheduler of {self._config.framework} responds"
 
     def _check_members(self) -> str:
+        """Probe each member.  Raises if none is usable, and warns if only some are."""
         lookup = self._lookup
         if isinstance(lookup, ClusterNotFound):
             raise self._error(lookup.why, connection_errors=cluster_errors(lookup.why))
@@ -145,11 +152,15 @@ class _ProxyChecks:
         return "; ".join(passed)
 
     def _error(self, message: str, connection_errors: str) -> EtcdMesosError:
-        """Return an error about the TLS file that is the cause, or else one with `message`."""
+        """Return an error with `message`, unless one of our TLS files explains the failure.
+
+        The error then describes the problem with that file instead.
+        """
         cause = self._files.cause_of(connection_errors) if self._files else ""
         return Problem(cause) if cause else Unavailable(message)
 
     def _check_ports(self) -> str:
+        """Warn if the client or metrics port is taken, unless this cluster's proxy has them."""
         config = self._config
         metrics = config.metrics_address
         metrics_error = _listen_error(metrics) if metrics else ""

@@ -75,30 +75,38 @@ class _Warnings(logging.Handler):
 
 
 def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
-    """Yield the results in the order of `checks`.  What has not ended after `seconds` fails."""
+    """Run `checks` in parallel, and yield their results in order.
+
+    They time out after `seconds`.
+    """
     start, warnings = time.monotonic(), _Warnings()
     futures: dict[str, Future[Result]] = {}
-    late: set[str] = set()
+    timed_out: set[str] = set()
     logging.getLogger().addHandler(warnings)  # noqa: TID251
     try:
         for check in checks:
             futures[check.name] = run_in_thread(partial(_run, check, futures, warnings))
         for check in checks:
+            # A check of this machine gets enough time to delete its temporary files.
             limit = max(seconds, LOCAL_SECONDS) if check.local else seconds
             try:
                 yield futures[check.name].result(max(0.0, start + limit - time.monotonic()))
             except TimeoutError:
-                if blockers := late.intersection((*check.needs, *check.after)):
+                if blockers := timed_out.intersection((*check.needs, *check.after)):
                     yield _skipped(check, min(blockers))
                 else:
                     message = f"no answer within {limit:g} s (-timeout)"
                     yield Result(check.name, Outcome.FAILED, message, check.remedy)
-                late.add(check.name)
+                timed_out.add(check.name)
     finally:
         logging.getLogger().removeHandler(warnings)  # noqa: TID251
 
 
 def _run(check: Check, futures: Mapping[str, Future[Result]], warnings: _Warnings) -> Result:
+    """Wait for the checks that `check` depends on, run it, and return its result.
+
+    If it has logged warnings, they replace its success message.
+    """
     for name in check.needs:
         if futures[name].result().outcome in (Outcome.FAILED, Outcome.SKIPPED):
             return _skipped(check, name)

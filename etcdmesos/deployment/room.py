@@ -28,11 +28,16 @@ def check_room(
     schedule: Sequence[MachineWindow],
     unix_time: float,
 ) -> str:
-    """Describe the room for the members that are still missing.  Raises Problem."""
+    """Check that the agents can host all members that have no agent yet, and return a summary.
+
+    Raises Problem if they cannot, and warns if there is no capacity for one spare member.
+    """
     settings, size, state = model.settings, model.record.target_size, model.mesos.master_state
     assert state is not None
     placed = _placed(model, state, agents)
     missing = max(0, size - len(placed))
+    # Collect the agents that cannot get a member, each with the reason.  An agent with GPUs is
+    # unusable only if the master keeps such agents for GPU frameworks.
     unusable = {a: why for a, why in state.withheld.items() if why != GPUS or policy.filters_gpus}
     for agent in agents:
         windows = [
@@ -46,6 +51,7 @@ def check_room(
     room = places.count_placements(offers, missing + 1, settings, placed)
     unusable |= places.shortages_by_agent(offers, settings)
     unusable |= places.excluded_by_constraints(offers, missing + 1, settings, placed)
+    # Do not report an agent as unusable if it already has its one member.
     for member in placed if settings.single_instance_per_agent else ():
         unusable.pop(member.agent_id, None)
 
@@ -73,18 +79,22 @@ def _placed(model: Model, state: MasterState, agents: Sequence[Offer]) -> Sequen
 def _check_quota(
     model: Model, left: Mapping[str, float], offers: Sequence[Offer], count: int, *, bootstrap: bool
 ) -> None:
+    """Raise Problem unless the role's remaining Mesos quota allows `count` more members."""
     settings = model.settings
     disk = settings.disk + (settings.volumes.size if settings.volumes else 0.0)
     fitting = [offer for offer in offers if places.member_fits_offer(offer, settings)]
-    for name, each in {"cpus": settings.cpus, "mem": settings.memory, "disk": disk}.items():
+    for name, per_member in {"cpus": settings.cpus, "mem": settings.memory, "disk": disk}.items():
         if name not in left or not count:
             continue
         quota = f"role {settings.role} has {name} {left[name]:g} left in its quota"
-        if round(left[name] - count * each, 3) < 0:
-            raise Problem(f"{quota}, but the members need {count * each:g}", "raise the quota")
-        # A bootstrap holds all its offers at once, and each has all that is free on its agent.
+        if round(left[name] - count * per_member, 3) < 0:
+            raise Problem(
+                f"{quota}, but the members need {count * per_member:g}", "raise the quota"
+            )
+        # To bootstrap, the scheduler holds an offer for every member at once.  Each offer has all
+        # free resources of its agent, so the first ones may use up the quota.
         free = sorted((scalar_total(offer.resources, name) for offer in fitting), reverse=True)
-        if bootstrap and left[name] < (enough := sum(free[: count - 1]) + each):
+        if bootstrap and left[name] < (enough := sum(free[: count - 1]) + per_member):
             log.warning(
                 "%s, which Mesos may offer on too few agents: raise it by %g, or start with "
                 "-cluster-size=1 and resize",

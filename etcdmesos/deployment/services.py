@@ -34,11 +34,13 @@ class Service:
 
     @classmethod
     def of_scheduler(cls, folder: Path, config: SchedulerConfig, settings: FlagTexts) -> Self:
+        """Return the scheduler's service, with the folders that its settings make it write to."""
         written = (*_url_folders(config), *_flag_folders(settings))
         return cls("scheduler", folder, config.cluster_name, settings, written)
 
     @classmethod
     def of_proxy(cls, folder: Path, cluster: str, settings: FlagTexts) -> Self:
+        """Return the proxy's service, with the folders that its settings make it write to."""
         return cls("proxy", folder, cluster, settings, tuple(_flag_folders(settings)))
 
     @property
@@ -88,6 +90,7 @@ class Service:
 
 
 def _url_folders(config: SchedulerConfig) -> Iterator[Path]:
+    """Yield the local folders for backups and for the record, if their URLs are file: URLs."""
     if (target := target_url(config)) and target.scheme == "file":
         yield Path(target.path, config.cluster_name)
     if config.zk_framework_persist.startswith("file:"):
@@ -95,6 +98,7 @@ def _url_folders(config: SchedulerConfig) -> Iterator[Path]:
 
 
 def _flag_folders(settings: FlagTexts) -> Iterator[Path]:
+    """Yield the folders that flags such as -log_dir and -scratch-dir name."""
     for flag, value in settings.items():
         if value and flag.endswith(("-dir", "_dir")):
             yield Path(str(value))

@@ -83,7 +83,10 @@ def scheduler_unit(
     configured: Mapping[str, object] = {},
     written: WrittenFolders = None,
 ) -> str:
-    """Return a scheduler's unit.  It sets no flag that would override one in `configured`."""
+    """Return the text of a scheduler's systemd unit.
+
+    Default flags are added to `command`, except those that the config file (`configured`) sets.
+    """
     folder = f"etcd-mesos/{cluster}".rstrip("/")
     defaults = {
         "log_dir": f"/var/log/{folder}",
@@ -104,7 +107,7 @@ def proxy_unit(
     directives: Sequence[str] = (),
     written: WrittenFolders = None,
 ) -> str:
-    """Return a proxy's unit."""
+    """Return the text of a proxy's systemd unit.  `written` has the folders that it writes to."""
     return _unit("Local proxy", cluster, user, command, directives, written=written)
 
 
@@ -117,6 +120,7 @@ def _unit(
     *,
     written: WrittenFolders,
 ) -> str:
+    """Fill in the unit template.  `written` has the folders that the daemon writes to, if known."""
     subject = f"the etcd cluster {cluster}" if cluster else "an etcd cluster"
     return _UNIT.format(
         description=f"{daemon} of {subject} on Mesos",
@@ -129,9 +133,10 @@ def _unit(
 
 
 def _read_only_directives(written: WrittenFolders) -> Iterator[str]:
-    """Protect the trees that the daemon is known not to write to.
+    """Yield systemd directives that protect the directory trees that the daemon never writes to.
 
-    ReadWritePaths= would be narrower, but it cannot name a folder that the daemon creates later.
+    `written` has the folders that it writes to, or is None if they are unknown.  ReadWritePaths=
+    would be narrower, but it cannot name a folder that the daemon creates later.
     """
     if written is None:
         return
@@ -147,12 +152,13 @@ def command_line(program: str, *arguments: str) -> str:
 
 
 def _quoted(word: str) -> str:
+    """Quote `word` for a unit file, and escape `%`, which systemd would expand."""
     text = word if re.fullmatch(r"[\w/.=-]+", word) else json.dumps(word, ensure_ascii=False)
     return text.replace("%", "%%")
 
 
 def debian_units() -> dict[str, str]:
-    """Return the units of the Debian package by file name.  Variables configure them."""
+    """Return the Debian package's units by file name.  Environment files configure them."""
     scheduler, shared = "/usr/bin/etcd-mesos-scheduler", "EnvironmentFile=/etc/default/etcd-mesos"
     per_cluster = (
         "# Use any free ports, unless the files below set them.",

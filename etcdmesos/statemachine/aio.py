@@ -38,7 +38,7 @@ class AsyncRuntime(BaseRuntime[M, R]):
             self._async_ports = (*self._async_ports, port)
 
     async def run(self, first: Event | None = None) -> int:
-        """Run until the core sends Exit or `stop` is called, and return the exit status.
+        """Run until the controller sends Exit or `stop` is called, and return the exit status.
 
         The ports and the store are closed before this returns, also if the task is cancelled.
         """
@@ -79,12 +79,12 @@ class AsyncRuntime(BaseRuntime[M, R]):
         return TimerFired() if self._events.empty() else self._events.get()
 
     async def _process_event(self, event: Event) -> None:
-        """Run one step, and execute each request that it yields."""
-        turn = self._start_turn(event)
+        """Run the controller on `event`, and execute the store calls and commands that result."""
+        io_requests = self._start_turn(event)
         response = None
         with suppress(StopIteration):
             while True:
-                request = turn.send(response)
+                request = io_requests.send(response)
                 if isinstance(request, STORE_REQUESTS):  # the store may block the event loop
                     response = await _in_thread(self._execute, request)
                 else:

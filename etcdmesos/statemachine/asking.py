@@ -47,7 +47,7 @@ class Asked:
 
 
 def find_request(asked: Iterable[Asked], command: Command) -> Asked | None:
-    """Return the entry for `command`, or None if it was not requested."""
+    """Return the entry in `asked` that tracks `command`, or None if it was not requested."""
     return next((request for request in asked if request.command == command), None)
 
 
@@ -101,7 +101,10 @@ def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
 
 
 def _matches_observation(request: Asked, event: Event) -> bool:
-    """Return whether the command has a class in `event.ends`, and their shared fields are equal."""
+    """Return whether `event` can be the result of the request's command.
+
+    `event.ends` must name the command's class, and fields with the same name must be equal.
+    """
     command = request.command
     if not isinstance(command, event.ends):
         return False
@@ -112,13 +115,13 @@ def _matches_observation(request: Asked, event: Event) -> bool:
 def with_request_completed(
     asked: tuple[Asked, ...], known: Asked, event: Event, now: float
 ) -> tuple[Asked, ...]:
-    """Return `asked` after `event` has completed the command of the entry `known`.
+    """Return the tracked requests, `asked`, after `event` has completed the request `known`.
 
-    Stale entries are dropped.  So is a successful command, unless it is periodic.
+    A failed request is kept, for its retry delay.  A successful one is dropped, unless it is
+    periodic.  Stale requests are dropped too.
 
-    If an observation matches several commands, all of them count as completed and may be sent
-    again.  Otherwise, a command whose observation was attributed to another one would stay in
-    progress forever.
+    If the event matches several commands, all of them count as completed and may be sent again.
+    Otherwise, a command whose result was attributed to another one would stay in progress forever.
     """
     others = tuple(
         request for request in asked if request is not known and not _is_stale(request, now)

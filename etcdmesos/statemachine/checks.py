@@ -25,7 +25,7 @@ class Broken(AssertionError):
 
 @lru_cache
 def _record_text(model_class: Any, commands: tuple[type[Command], ...]) -> RecordText | None:
-    """Return the codec for a model class, or None if its store needs a format of its own."""
+    """Return the JSON codec for a model class, or None if it is not saved in that format."""
     if not issubclass(model_class, Durable) or model_class.custom_format:
         return None
     try:
@@ -71,9 +71,9 @@ def completed_by(model: Any, event: Event) -> Command | None:
 
 
 def requested_in(model: Any, command: Command) -> str:
-    """Return the state that requested `command`, which is being sent now.
+    """Return the chart state that requested `command`, which is being sent now.
 
-    That is the current state, unless the command has waited in the queue for its `order_key`.
+    That is the current state, unless the command was queued behind one with the same `order_key`.
     """
     for entry in queue_of(model):
         if entry.stage is Stage.SENT and entry.command == command:

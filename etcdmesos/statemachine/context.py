@@ -144,12 +144,12 @@ def _slot_fields(cls: Any) -> tuple[str, ...]:
 
 
 def queue_of(model: object) -> Queue:
-    """Return the model's commands that hold an `order_key`, or wait for one."""
+    """Return the model's queue, which sends commands with the same `order_key` one at a time."""
     return getattr(model, queue_field(model), ())
 
 
 def queue_field(model: Any) -> str:
-    """Return the name of the field in which the library keeps the model's queue."""
+    """Return the name of the model's field that holds its queue of ordered commands."""
     return _queue_field(model.__class__)
 
 
@@ -213,7 +213,10 @@ class StepContext(Generic[M]):
         return context
 
     def _ask_one(self, command: Command, every: float | None) -> Self:
-        """Send `command`, unless it is in progress, is not due yet, or its `order_key` is busy."""
+        """Send `command`, unless it is in progress, is not due yet, or must wait for its turn.
+
+        Commands with the same `order_key` are sent one at a time.
+        """
         requests = self.model.commands_asked
         previous = find_request(requests, command)
         if previous is not None and previous.under_way:
@@ -231,9 +234,10 @@ class StepContext(Generic[M]):
         )
 
     def _must_wait(self, command: Command) -> bool:
-        """Return whether a `reconcile` action must skip `command` because its `order_key` is busy.
+        """Return whether another command with the same `order_key` must finish before `command`.
 
-        The command is not queued: by the time the key is free, the state may no longer want it.
+        This applies only in `reconcile` actions, which run after every event.  They skip the
+        command instead of queuing it: by the time its turn comes, the state may no longer want it.
         """
         key = getattr(command, "order_key", None)
         if key is None or self.deferred is None:  # `deferred` is None outside `reconcile` actions
@@ -257,7 +261,7 @@ class StepContext(Generic[M]):
         return with_fields(self, {"wake_at": at})
 
     def check_again(self) -> Self:
-        """Return a copy that tries the automatic transitions again after reconciling."""
+        """Return a copy that retries the automatic transitions after the `reconcile` actions."""
         return with_fields(self, {"recheck": True})
 
     def enter(self, state: str) -> Self:

@@ -176,7 +176,7 @@ class Controller(Generic[C, M, R]):
         return variant
 
     def without_invariants(self) -> Self:
-        """Return a copy that rejects no step, to check that other tests detect a bug, too."""
+        """Return a copy that checks no invariants, to show that other tests detect a bug, too."""
         unchecked = copy(self)
         unchecked._invariants = ()
         return unchecked
@@ -232,10 +232,10 @@ def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: St
 def tolerant_if_variant(
     controller: Controller[C, M, R], note: Callable[[Exception], None]
 ) -> Controller[C, M, R]:
-    """Return a copy of `controller` whose invariants call `note` instead of rejecting the step.
+    """Return a copy of `controller` that passes invariant violations to `note` instead of raising.
 
-    This applies only to a controller from `Controller.variant`, in which a test has planted a bug.
-    Any other controller is returned unchanged.
+    This applies only to a controller from `Controller.variant`, into which a test has deliberately
+    put a bug.  Any other controller is returned unchanged.
     """
     if not controller._is_variant:
         return controller

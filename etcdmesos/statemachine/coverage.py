@@ -45,8 +45,8 @@ class Coverage:
     def step(
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> Step[Any, Any]:
-        """Take a step, and remove the states, transitions and outcome it reaches from the gaps."""
-        if self.transitions:  # some were never taken
+        """Run the controller on `event`, and mark the states, transitions and outcome as tested."""
+        if self.transitions:  # some transitions are still untested
             controller = self._watched(controller)
         step = pure_step(controller, model, event, now)
         _cross_off(self.states, model.phase, step.model.phase)
@@ -59,7 +59,7 @@ class Coverage:
         return step
 
     def _watched(self, controller: AnyController) -> AnyController:
-        """Return a copy of `controller` that crosses off each transition that it takes."""
+        """Return a copy of `controller` that marks each transition that it takes as tested."""
         watched = copy(controller)
         watched.chart = copy(controller.chart)
         watched.chart.on_transition = lambda entry: _cross_off(self.transitions, _label(entry))
@@ -75,13 +75,13 @@ class Coverage:
         return "\n".join(f"{title}: {', '.join(names)}" for title, names in gaps if names)
 
     def log(self, tester: str) -> None:
-        """Log the gaps, if there are any."""
+        """Warn of the parts of the chart that `tester` has not tested, if there are any."""
         if gaps := str(self):
             logger.warning("%s has not tested all of %s:\n%s", tester, self.chart, gaps)
 
 
 def _label(entry: Transition) -> str:
-    """Return the text that identifies a transition in the list of gaps."""
+    """Return the text that identifies a transition in the coverage report."""
     return f"{entry.trigger} in {', '.join(entry.source)} ({entry.place})"
 
 

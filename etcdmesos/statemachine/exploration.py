@@ -200,7 +200,7 @@ class _Process(VirtualProcess):
         return other
 
     def identity(self, number: Numbering) -> int:
-        """Return a number that identifies this process's state in the search.
+        """Return a number that is equal for equal process states, to detect visited ones.
 
         Two processes with the same identity and the same number of faults have the same future.
         """
@@ -223,7 +223,7 @@ class _Process(VirtualProcess):
         )
 
     def moves(self) -> Iterator[_Move]:
-        """Yield every move that can happen next."""
+        """Yield all that can happen next: a command's result, an event, the timer, or a fault."""
         for command in self.under_way:
             yield _Move(_Process.end, (command, "done"))
         yield from (_Move(_Process._happen, (name,)) for name in self._possible_happenings())
@@ -262,7 +262,7 @@ class _Process(VirtualProcess):
         return outcome_trigger(chart, command, CommandFailed) in chart.events
 
     def allows(self, fault: CallFault) -> bool:
-        """Return whether one more fault of this kind is within the bounds."""
+        """Return whether the limits of `explore` allow `fault` to be injected now."""
         bounds = self.bounds
         if len(self.faults) >= bounds.faults:
             return False
@@ -272,13 +272,14 @@ class _Process(VirtualProcess):
         return bounds.crashes and bounds.shortest_downtime <= fault.downtime <= seconds_left
 
     def apply(self, move: _Move) -> None:
-        """Apply `move` to this process.  The error of any failed check propagates."""
+        """Make `move` happen, with its faults.  The error of any failed check propagates."""
         # An outage that loses a response often fails the retry, too.  So after such a fault, one
         # failure is allowed beyond the limit, until a command succeeds.
         if move.fault and self.bounds.failed_retry:
             no_long_downtime = move.fault.downtime <= self.bounds.shortest_downtime
             self.retry_may_fail = move.fault.takes_effect and no_long_downtime
         elif move.method is _Process.end:
+            # A command succeeds, so the outage is over.
             self.retry_may_fail = False
         self.faults += move.faults
         self.saves = 0
@@ -405,7 +406,10 @@ class _Search:
         return self._check_states(states)
 
     def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
-        """Queue variants of `path` in which one save during its last move gets a fault."""
+        """Queue copies of `path` in which a save of the record fails or crashes in the last move.
+
+        `before` and `after` are the process before and after that move.
+        """
         move = path.last
         # `move.saves` plans the fault of each of the move's first saves, with None for a success.
         unplanned_saves = after.saves - len(move.saves)
@@ -415,7 +419,7 @@ class _Search:
                 self._enqueue(before, evolve(path, last=evolve(move, saves=saves)))
 
     def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
-        """Check that no state was changed in place, and that the controller settles from each."""
+        """Check that no state was mutated, and that the controller can finish its job from each."""
         for identity, (process, path) in states.items():
             # Forks share the model.  If the identity differs now, a fork has changed that model.
             if process.identity(self._number) != identity:

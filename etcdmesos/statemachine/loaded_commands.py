@@ -23,12 +23,17 @@ class LoadedCommands(tuple[Command, ...]):
 
 
 def same_commands(loaded: Sequence[Command], saved: Sequence[Command]) -> bool:
-    """Return whether a record with the commands `saved` can load with the commands `loaded`."""
+    """Return whether `loaded` is what comes back after `saved` is stored and read again.
+
+    The record's format may drop a command that it cannot write or parse, unless the command has an
+    `order_key`.  It never adds one.
+    """
     missing = _difference(saved, loaded)
     if _difference(loaded, saved) or any(command.order_key is not None for command in missing):
         return False
     if not isinstance(loaded, LoadedCommands):
         return not missing
+    # If a missing command was written, it must be among the entries that could not be parsed.
     skipped_before = saved.skipped if isinstance(saved, LoadedCommands) else []
     return loaded.skipped == [*skipped_before, *loaded.dump(missing)]
 

@@ -74,7 +74,7 @@ class Loop(Generic[M, R]):
         """Create a loop that starts from `model`.
 
         `on_step` is called after a step's commands are sent, with the event, the previous model and
-        the step.  `on_error` is called if the core raises.  Its own errors propagate to the driver.
+        the step.  `on_error` is called if `step` raises.  An error in `on_error` propagates.
         """
         self.model = model
         """The model of the last step whose save did not fail.  Status that is reported from it
@@ -91,7 +91,10 @@ class Loop(Generic[M, R]):
         self._on_error = on_error
 
     def take(self, event: Event, now: float) -> Turn[R]:
-        """Run the core on `event`.  Yield the requests to save the record, then the commands."""
+        """Run the step function on `event`, and yield the I/O that the caller must perform.
+
+        The record is saved first.  The commands follow only if that save succeeds.
+        """
         before = self._latest
         try:
             step = self._with_missing_save(self._step(before, event, now))
@@ -117,8 +120,8 @@ class Loop(Generic[M, R]):
     def _with_missing_save(self, step: Step[M, Any]) -> Step[M, R]:
         """Add a save to a step that sends commands, if the store may not hold the model's record.
 
-        The core saves only when a step changes the record.  The first model's initial values come
-        from no step, so without this, commands could be sent before those values are saved.
+        The controller saves only when a step changes the record.  The initial values come from no
+        step, so without this, commands could be sent before those values are saved.
         """
         model = step.model
         if not isinstance(model, Durable):
@@ -134,25 +137,25 @@ class Loop(Generic[M, R]):
         return step
 
     def handle_load_result(self, answer: R | StoreError | None) -> Event:
-        """Remember the store's response to LoadRecord, and return the event for the core."""
+        """Remember the store's response to LoadRecord, and return the controller's event for it."""
         if not isinstance(answer, StoreError):
             self.store.confirm(answer)
         return load_result_event(answer)
 
     def handle_erase_result(self, command: Command, answer: str | StoreError | None) -> None:
-        """Make the outcome of DeleteRecord or PutRecordAside the core's next event.
+        """Make the result of deleting or renaming the record the controller's next event.
 
-        If the core got another event first, it could save that step and so recreate the record.
+        If it got another event first, it could save that step and so recreate the record.
         """
         if not isinstance(answer, StoreError):
             self.store.confirm(None, erased=True)
         self.urgent.append(_erase_outcome(command, answer))
 
     def _report_failed_save(self, commands: tuple[Command, ...], failure: StoreError) -> None:
-        """Make SaveFailed the core's next event, followed by a failure for each unsent command.
+        """Queue SaveFailed for the controller, followed by a failure for each unsent command.
 
-        These events are urgent, because the core must not decide anything more on the assumption
-        that its record was saved.
+        These events are urgent, because the controller must not decide anything more on the
+        assumption that its record was saved.
         """
         self.urgent.append(
             SaveFailed(
@@ -168,7 +171,7 @@ class Loop(Generic[M, R]):
 
 
 def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
-    """Return `model` after the core has raised on `event`.
+    """Return the model to continue with after the step function has raised on `event`.
 
     If the event completed a command, that command counts as finished with an unknown outcome.
     """
@@ -188,7 +191,7 @@ def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
 def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) -> str:
     """Describe the busy loop that `step` causes, or return "" if there is none.
 
-    The core is a pure function, so it repeats the same step on an unchanged model.
+    The step function is pure, so it repeats the same step on an unchanged model.
     """
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
         problem = f"{_state_prefix(before)}the timer is set to a time in the past"

@@ -18,7 +18,10 @@ class Numbering:
         self._numbers: dict[Hashable, int] = {}
 
     def __call__(self, value: Any) -> int:
-        """Return the number of `value`.  Raises TypeError if its contents cannot be read."""
+        """Return an ID that all values with equal contents share.
+
+        Raises TypeError if the contents of `value` cannot be read.
+        """
         kind = type(value)
         key: Hashable
         if kind in ATOMS:

@@ -46,7 +46,7 @@ def queue_after_restart(commands: Iterable[Command]) -> Queue:
 
 
 def key_holders(queue: Queue) -> Iterable[Command]:
-    """Return the commands that keep their `order_key` busy, as they may still take effect."""
+    """Return the sent commands that may still take effect, and so block their `order_key`."""
     return (entry.command for entry in queue if entry.stage is not Stage.WAITING)
 
 

@@ -114,5 +114,8 @@ class RecordText:
 
 
 def _written_entries(commands: Iterable[Command]) -> Iterator[Entry]:
-    """Yield what any RecordText writes for `commands`.  Unlike its method, this can be pickled."""
+    """Yield the class name and JSON data that a record would store for each of `commands`.
+
+    Loaded records refer to this function, because a RecordText's own method cannot be pickled.
+    """
     return RecordText(Durable)._dump_commands(commands)

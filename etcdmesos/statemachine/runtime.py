@@ -94,9 +94,9 @@ class BaseRuntime(Generic[M, R]):
 
     @property
     def model(self) -> M:
-        """Return the model after the last step.  It is saved unless its `save_at` is set.
+        """Return the model after the last step.  Any thread may read it.
 
-        Any thread may read it.
+        Its record is saved, unless `save_at` is set, which means that a failed save awaits a retry.
         """
         return self._loop.model
 
@@ -113,7 +113,7 @@ class BaseRuntime(Generic[M, R]):
     def stop(self) -> None:
         """Make `run` return 0 after the events already queued.  Callable from any thread.
 
-        The core is not notified.  The next process resumes from the record, as after a crash.
+        The controller is not told.  The next process resumes from the record, as after a crash.
         """
         self._put(None)
 
@@ -122,7 +122,7 @@ class BaseRuntime(Generic[M, R]):
         self._events.put(event)
 
     def _start_turn(self, event: Event) -> Turn[R]:
-        """Start to process `event`.  The result yields the I/O that the step needs."""
+        """Start to process `event`, and return a generator of the I/O that this requires."""
         self._event_started_at = now = self._clock()
         return self._loop.take(event, now)
 
@@ -166,7 +166,7 @@ class BaseRuntime(Generic[M, R]):
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
         """Delete or rename the stored record.
 
-        The outcome is reported as an event, because the core may have to read the record first.
+        The controller gets the outcome as an event, because it may have to read the record first.
         """
         store = self._store
         if not isinstance(store, ErasableStore):
@@ -204,7 +204,7 @@ class Runtime(BaseRuntime[M, R]):
         self._ports.attach(port)
 
     def run(self, first: Event | None = None) -> int:
-        """Run until the core sends Exit or `stop` is called, and return the exit status.
+        """Run until the controller sends Exit or `stop` is called, and return the exit status.
 
         The ports and the store are closed before this returns.
         """
@@ -240,12 +240,12 @@ class Runtime(BaseRuntime[M, R]):
                     return TimerFired()
 
     def _process_event(self, event: Event) -> None:
-        """Run one step, and execute each request that it yields."""
-        turn = self._start_turn(event)
+        """Run the controller on `event`, and execute the store calls and commands that result."""
+        io_requests = self._start_turn(event)
         try:
-            request = next(turn)
+            request = next(io_requests)
             while True:
-                request = turn.send(self._execute(request))
+                request = io_requests.send(self._execute(request))
         except StopIteration:
             self._event_started_at = None
 
@@ -259,4 +259,5 @@ def _result_or_error(call_store: Callable[[], A]) -> A | StoreError:
 
 
 def _log_error(event: Event, error: Exception) -> None:
+    """Log that the step function (the "core") has raised while it processed `event`."""
     log.error("the core failed", exc_info=error, extra={"event": type(event).__name__})

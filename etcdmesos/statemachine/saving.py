@@ -44,7 +44,7 @@ class StoreView(Generic[R]):
     def lacks(self, record: object) -> bool:
         """Return whether `record` has to be saved, because the store may hold something else."""
         if self._erased:
-            return False  # the core has removed the record on purpose, and a save would recreate it
+            return False  # the record was removed on purpose, and a save would recreate it
         has_unconfirmed_saves = bool(self._uncertain)
         return record not in self.known or has_unconfirmed_saves
 
@@ -94,7 +94,7 @@ class StoreView(Generic[R]):
 
 
 def _same_record(loaded: object, own: object) -> bool:
-    """Return whether `loaded` is what the store returns if it holds `own`."""
+    """Return whether the `loaded` record is `own`, which this process has saved or read before."""
     if not (isinstance(loaded, Saved) and isinstance(own, Saved)):
         return loaded == own
     same_data = loaded.state == own.state and loaded.fields == own.fields

@@ -149,7 +149,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
             note(self._transcript)
 
     def take(self, event: Event) -> None:
-        """Process `event`, then fail any command whose failure the new state would misread.
+        """Process `event`, then provoke a mix-up of command outcomes if the chart allows one.
 
         A chart has a bug if it mistakes the failure of an earlier command for that of the current
         one.  Random faults would seldom combine the right command, state and kind of failure, so
@@ -163,7 +163,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
                     self._inject(command, fault)
 
     def _next_save_fault(self) -> CallFault | None:
-        """Return the fault that a rule has scheduled for this save, or a random one, or None."""
+        """Return the fault that the test has scheduled for this save, or a random one, or None."""
         if self.save_fails:
             self.save_fails = False
             return self._save_failure
@@ -225,7 +225,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @precondition(lambda self: self.under_way)
     @rule(which=WHICH, how=st.sampled_from(("done", "failed", "lost")))
     def a_command_ends(self, which: int, how: str) -> None:
-        """Complete any one command in progress, regardless of when it was sent."""
+        """Complete the command in progress that `which` picks, as "done", "failed" or "lost"."""
         self.end(self.under_way[which % len(self.under_way)], how)
 
     @precondition(lambda self: len(self.under_way) > 1)
@@ -259,7 +259,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @precondition(lambda self: self.under_way and self._possible_happenings())
     @rule(which=WHICH)
     def the_environment_overtakes_commands(self, which: int) -> None:
-        """Let the environment act, and complete the controller's reaction before older commands."""
+        """Cause an outside event, then complete all commands in progress, newest first."""
         self._overtake(lambda: self.the_environment_acts(which))
 
     @rule(seed=st.integers(0, 1 << 16), steps=st.integers(1, 20))
@@ -338,7 +338,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @precondition(lambda self: len(self._transcript) >= self._may_settle_at)
     @rule()
     def faults_stop(self) -> None:
-        """Let every command succeed, and check that the controller settles."""
+        """Let every command succeed from now on, and check that the controller finishes its job."""
         self.dies_after_save = self.save_fails = False
         if self._can_recover():
             self.recover()
@@ -346,7 +346,10 @@ class World(VirtualProcess, RuleBasedStateMachine):
         self._may_settle_at = len(self._transcript) + FEWEST_STEPS
 
     def recover(self) -> None:
-        """Called when faults stop.  Override it to `hear` what the controller needs to settle."""
+        """Do nothing.  Override this to deliver the events that follow when faults stop.
+
+        Pass each event that the controller needs to finish its job to `hear`.
+        """
 
     def _can_recover(self) -> bool:
         """Return whether `faults_stop` may call the `recover` hook.

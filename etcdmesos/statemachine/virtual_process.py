@@ -126,7 +126,7 @@ class VirtualProcess:
     # What can happen
 
     def begin(self) -> None:
-        """Start a new process from the record."""
+        """Start a new simulated process, whose controller resumes from the saved record."""
         self._lose_all_commands()
         self.unsaved = False
         """Whether the last save failed."""
@@ -178,11 +178,11 @@ class VirtualProcess:
             self._observe(event)
 
     def _possible_happenings(self) -> list[str]:
-        """Return the names of the environment's `happens` methods that may be called now."""
+        """Return the outside events that can occur now, as names of `@happens` methods."""
         return allowed_happenings(self._environment, self._happenings)
 
     def _happen(self, name: str) -> None:
-        """Call one of the environment's `happens` methods, and deliver the events it returns."""
+        """Cause an outside event: call the environment's method `name`, and deliver its events."""
         self._happenings[name] -= 1  # how many more times it may be called
         self._transcript.step(self.now, name.replace("_", " "))
         loop = self.loop
@@ -342,7 +342,7 @@ class VirtualProcess:
         return self.asked_while.pop(index)
 
     def _held_response(self, command: Command) -> tuple[Event, ...] | None:
-        """Return the events held back for `command`, or None if it has not taken effect yet."""
+        """Return the delayed response to `command`, or None if it has not taken effect yet."""
         return next((events for other, events in self._responses if other == command), None)
 
     def _is_local(self, command: Command) -> bool:
@@ -373,7 +373,10 @@ class VirtualProcess:
         return Loop(self._checked_step, model, on_step=self.check, on_error=self.fail)
 
     def _checked_step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
-        """Take a step with the testers' checks, and add it to the coverage and the transcript."""
+        """Run the controller on `event`, and add the step to the coverage and the transcript.
+
+        Raises Broken if the step changes a saved field in place.
+        """
         # The transcript already has a line for a timer, a success or a timeout.
         if not isinstance(event, TimerFired | CommandDone | CommandUnknown):
             self._transcript.then("receives", event)
@@ -492,10 +495,11 @@ class VirtualProcess:
         raise error
 
     def _check_environment(self) -> None:
+        """Run the assertions of the test's `Environment` on the controller's current model."""
         environment.check(self._environment, self.loop.model)
 
     def _job_is_done(self) -> bool:
-        """Return whether both the test's `settled` and the environment consider the job done."""
+        """Return whether the controller has reached the goals of the test and the environment."""
         model = self.loop.model
         return type(self).settled(model) and self._environment.settled(model)
 
@@ -509,7 +513,7 @@ class _Killed(Exception):
 
 
 def _asked_commands(step: Step[Any, Any]) -> list[Command]:
-    """Return the step's commands that come from `ask`, and not those from `emit`."""
+    """Return the step's commands that the model tracks for retries: those sent with `ask`."""
     requests = getattr(step.model, "commands_asked", ())
     return [command for command in step.commands if find_request(requests, command) is not None]
 
