@@ -41,7 +41,10 @@ class ParsedMoment:
 
     @property
     def exact(self) -> str:
-        """Return text that denotes this moment in every time zone, and at any later time."""
+        """Return this restore point as text that depends on neither time zone nor current time.
+
+        Without a revision or a time, it is "end": the latest point that can be restored.
+        """
         if self.moment.revision:
             return str(self.moment.revision)
         return units.iso_ms(self.moment.time) if self.moment.time else "end"
@@ -136,9 +139,10 @@ def _from_unix_time(text: str, unix_time: float, interpretation: str) -> ParsedM
 
 
 def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | None) -> ParsedMoment:
-    """Convert a match of _TIME.  A time without a date means its most recent occurrence.
+    """Convert a matched time of day, with an optional date and zone, into a point in time.
 
-    Raises ValueError, also if a daylight saving change skipped or repeated that time.
+    A time without a date means its most recent occurrence.  Raises ValueError, also if a daylight
+    saving change skipped or repeated that time.
     """
     text = match[0]
     try:
@@ -168,6 +172,7 @@ def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | No
 
 
 def _parse_zone(text: str) -> tzinfo:
+    """Return the time zone for an offset such as +01:00, or UTC if `text` has no offset."""
     if (offset := _OFFSET.search(text)) is None:
         return UTC
     magnitude = timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0))
@@ -186,6 +191,10 @@ def _possible_unix_times(wall: datetime) -> tuple[float, float]:
 
 
 def _clock_change_message(text: str, first: float, second: float, zone: tzinfo | None) -> str:
+    """Explain that a daylight saving change repeated or skipped the local time `text`.
+
+    `first` and `second` are its Unix times with the UTC offset before and after the change.
+    """
     problem = "occurs twice" if first < second else "does not exist"
     offset_before, offset_after = (
         _format_offset(datetime.fromtimestamp(at, UTC).astimezone(zone))
@@ -198,4 +207,5 @@ def _clock_change_message(text: str, first: float, second: float, zone: tzinfo |
 
 
 def _format_offset(local: datetime) -> str:
+    """Return the UTC offset of `local`, as in +01:00."""
     return f"{local:%z}"[:3] + ":" + f"{local:%z}"[3:5]

@@ -110,6 +110,7 @@ class SecretFile(Generic[T]):
         return secret
 
     def _reread(self, read: Callable[[], U]) -> U:
+        """Call `read`, unless the secret's path is no longer a regular file.  Raises BadUsage."""
         if os.path.exists(self._path) and not os.path.isfile(self._path):  # a pipe would block
             raise BadUsage(f"-{self._flag}={self._path}: is no longer a regular file")
         return read()

@@ -70,6 +70,7 @@ class _Piece:
 
     @classmethod
     def of(cls, data: bytes, entries: Sequence[Entry]) -> _Piece:
+        """Summarise one stored piece of the event history, from its bytes and its events."""
         last = max((entry.last_time for entry in entries), default=_NEVER)
         return cls(len(data), last, bool(entries) and all(entry.is_command for entry in entries))
 
@@ -95,8 +96,8 @@ class StoredEvents:
     def save(self, *, counts: bool = True) -> None:
         """Write this scheduler's new events.  The first call also loads the stored history.
 
-        Without `counts`, repeats alone cause no write.  Raises StoreUnavailable, and the next call
-        then continues where this one failed.
+        If `counts` is false, nothing is written when only the repeat counts of old events have
+        changed.  Raises StoreUnavailable, and the next call then continues where this one failed.
         """
         if self._pieces is None:
             self._load()
@@ -117,7 +118,11 @@ class StoredEvents:
             self._evict()
 
     def _load(self) -> None:
-        """Load all pieces into the event log, and continue the last piece if it is not full."""
+        """Load the stored history into the event log.
+
+        The history is stored in pieces.  New events are appended to a copy of the last piece,
+        unless that piece is full.
+        """
         pieces: dict[str, _Piece] = {}
         entries: list[Entry] = []
         data = b""
@@ -134,13 +139,14 @@ class StoredEvents:
         self._events.merge_stored(entries)
 
     def _start_new_piece(self) -> None:
-        """Open an empty piece, whose name sorts after all others."""
+        """Start an empty piece of the stored history, with a name that sorts after all others."""
         assert self._pieces is not None
         number = max((int(name.partition("-")[0]) for name in self._pieces), default=0) + 1
         self._open_piece = f"{number:08}-{self._events.origin}"
         self._lines = {}
 
     def _write_open_piece(self) -> None:
+        """Store the newest piece of the history, and delete the piece that it was copied from."""
         assert self._pieces is not None
         data = b"".join(self._lines.values())
         self._store.write(self._open_piece, data)
@@ -151,7 +157,10 @@ class StoredEvents:
             self._continued_piece = ""
 
     def _evict(self) -> None:
-        """Remove pieces that are too old, and evict the oldest events if there are too many."""
+        """Delete the oldest pieces of the stored history, to keep its age and size limits.
+
+        Operators' commands are spared until they take half of the space.
+        """
         pieces = self._pieces
         assert pieces is not None
         for name, piece in list(pieces.items()):
@@ -172,7 +181,7 @@ class StoredEvents:
                 self._keep_commands(oldest)
 
     def _keep_commands(self, *names: str) -> None:
-        """Replace these pieces with one that has only their operators' commands."""
+        """Merge these pieces of the stored history into one, keeping only operators' commands."""
         assert self._pieces is not None
         stored = (entry for name in names for entry in _decode_entries(self._store.read(name)))
         commands = [entry for entry in stored if entry.is_command]
@@ -194,7 +203,7 @@ def _encode_entry(entry: Entry) -> bytes:
 
 
 def _decode_entries(data: bytes) -> Iterator[Entry]:
-    """Yield the events in a piece.  Skip lines that are damaged or in an unknown format."""
+    """Yield the events in stored JSON lines.  Skip damaged lines and unknown formats."""
     for line in data.splitlines():
         try:
             yield Entry.from_v1_json(json.loads(line))
@@ -234,6 +243,7 @@ class EventKeeper:
             log.warning("the history could not be deleted", extra={"reason": str(error)})
 
     def _run(self, stored: StoredEvents) -> None:
+        """Save new events until `close`.  The repeat counts of old events are saved less often."""
         last_error = ""
         closing = False
         counts_due = 0.0

@@ -149,8 +149,10 @@ class EventLog:
             self._update_series(event, now)
             key = (event.kind, event.text, event.warning)
             position = self._next_position()
-            # The timeline needs each event with `about` at its own time.
+            # An event with details (`about`) is never merged: the timeline needs its own time.
             series = None if event.about else self._series.pop(key, None)
+            # Count a repeat, unless another event has superseded this one since.  An event that
+            # keeps alternating with another is counted even then.
             if series is not None and (
                 not series.superseded or series.entries >= MAX_FLAPPING_ENTRIES
             ):
@@ -184,7 +186,10 @@ class EventLog:
             return True
 
     def _update_series(self, event: HistoryEntry, now: float) -> None:
-        """Forget the series that are over, and mark those that `event` supersedes."""
+        """Drop the stale series, and mark those that `event` supersedes.
+
+        A series tracks the repeats of one event.
+        """
         for key, series in list(self._series.items()):
             entry = self._entries.get(series.global_id)
             if (
@@ -197,7 +202,7 @@ class EventLog:
                 series.superseded = True
 
     def _evict(self) -> None:
-        """Drop the oldest entries above KEPT.  Spare commands until they fill half."""
+        """Drop the oldest entries above KEPT.  Spare operators' commands until they fill half."""
         while len(self._entries) > KEPT:
             older_half = itertools.islice(self._entries.values(), KEPT // 2 + 1)
             others = (entry.global_id for entry in older_half if not entry.is_command)
@@ -224,11 +229,12 @@ class EventLog:
                 self._track_order(entry)
 
     def _next_position(self) -> int:
+        """Advance and return the counter of changes, from which readers of the log resume."""
         self._last_position += 1
         return self._last_position
 
     def _track_order(self, entry: Entry) -> None:
-        """Update the unfinished requests if `entry` starts or ends an operator's request."""
+        """Update `_orders`, the operators' unfinished requests, if `entry` starts or ends one."""
         about = entry.event.about
         if "ended" in about:
             self._orders.pop(str(about["ended"]), None)
@@ -236,14 +242,14 @@ class EventLog:
             self._orders[order.id] = order
 
     def unfinished_orders(self) -> list[Order]:
-        """Return the operators' requests whose result has not been logged yet."""
+        """Return the orders (operators' requests) whose result has not been logged yet."""
         with self._lock:
             return list(self._orders.values())
 
     def await_order_id(self, number: int, timeout: float) -> str | None:
-        """Return the ID of this scheduler's request `number`, or None after `timeout` seconds.
+        """Wait until the operator's request `number` is logged, and return its order ID.
 
-        The scheduler adds a request to this log just after it has sent the answer.
+        The scheduler logs a request just after answering it.  Returns None after `timeout` seconds.
         """
 
         def find() -> str | None:
@@ -255,7 +261,7 @@ class EventLog:
             return self._lock.wait_for(find, timeout)
 
     def order_state(self, order_id: str) -> tuple[str, str] | None:
-        """Return the state and the result of a request, or None if this log does not have it."""
+        """Return the state and result of an operator's request (order), or None if unknown."""
         with self._lock:
             if order_id in self._orders:
                 return "in_progress", ""
@@ -265,7 +271,7 @@ class EventLog:
                     # Older schedulers stored the result only in the text.
                     result = str(event.about.get("result", event.text))
                     return "failed" if event.warning else "succeeded", result
-                if event.about.get("order") == order_id:  # It ended with the answer.
+                if event.about.get("order") == order_id:  # done or refused at once
                     return "succeeded" if event.about.get("accepted") else "failed", event.text
         return None
 

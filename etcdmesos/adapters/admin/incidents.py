@@ -46,7 +46,7 @@ def _unlogged_recoveries(events: Sequence[Event], record: Record) -> Iterator[Ev
 
 
 def _periods(events: Sequence[Event]) -> Iterator[list[Event]]:
-    """Yield the availability verdicts of each incident, including the one that ended it."""
+    """Yield one list per incident: its availability events, up to the one that ended it."""
     period: list[Event] = []
     for event in events:
         if event["kind"] != HistoryKind.AVAILABILITY.value:
@@ -63,7 +63,7 @@ def _periods(events: Sequence[Event]) -> Iterator[list[Event]]:
 def _summarise_incident(
     verdicts: list[Event], events: Sequence[Event], now: float
 ) -> dict[str, Any]:
-    """Return one incident as JSON, from its verdicts and the events during that period."""
+    """Return one incident as JSON.  `verdicts` are its changes of availability."""
     start = min(map(_since, verdicts))
     has_ended = _ends_incident(verdicts[-1])
     first = bisect_left(events, min(start, _time(verdicts[0])), key=_time)
@@ -93,7 +93,11 @@ def _summarise_incident(
 
 
 def _seconds_without_writes(verdicts: list[Event], now: float) -> tuple[float, bool]:
-    """Return the seconds without writes, and whether a scheduler saw each outage end."""
+    """Return an incident's seconds without writes, and whether that figure is exact.
+
+    It is exact only if one scheduler saw both the outage and its end, for each outage.  `verdicts`
+    are the incident's changes of availability.
+    """
     seconds = 0.0
     exact = True
     began: float | None = None
@@ -157,10 +161,12 @@ def _state(verdict: Event) -> str:
 
 
 def _scheduler(event: Event) -> str:
+    """Return the ID of the scheduler process that logged `event`."""
     return str(event["id"]).partition("-")[0]
 
 
 def _since(verdict: Event) -> float:
+    """Return the Unix time at which the state in an availability event began."""
     return _unix(verdict["about"]["since"])
 
 

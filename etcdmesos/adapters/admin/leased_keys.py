@@ -59,7 +59,10 @@ class LeasedKeys:
     _busy: threading.Lock = Factory(threading.Lock)
 
     def answer(self, model: Model, now: float, restore: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the comparison for a restore with these parameters, as JSON.  Raises Refused."""
+        """Return as JSON how a restore would change the keys that have leases.  Raises Refused.
+
+        `restore` has the request's parameters.  Lines that its dry run already shows are left out.
+        """
         try:
             source = evolve(
                 parse_backup_source(model, restore["source"]), at=parse_moment(restore["at"])
@@ -89,6 +92,7 @@ class LeasedKeys:
         }
 
     def _cluster_keys(self, model: Model, now: float) -> KeyClient:
+        """Return a client that reads keys from the serving members.  Raises Refused."""
         serving = assess(model, now).agreeing
         urls = [member.client_url for member in model.record.members if member.name in serving]
         if not urls:
@@ -114,7 +118,7 @@ class LeasedKeys:
                     database.newest(b""), cluster, without_leased=without_leased
                 )
         overlap = describe_overlap(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
-        # Only the snapshot shows these, so the dry run may not have them.
+        # These warnings need the fetched snapshot, so the restore's dry run may lack them.
         warnings = (
             checked.point.caveat and f"warning: {checked.point.caveat}",
             access_warning(database.facts.users, users),

@@ -16,7 +16,10 @@ from etcdmesos.mesos.master_state import virtual_sandbox_path
 
 
 def snapshot_response(sandboxes: Sandboxes, model: Model, member: str) -> Response:
-    """Stream a former member's snapshot for GET /v1/leftovers/snapshot.  Raises Refused."""
+    """Stream the snapshot of a leftover: the data that an agent keeps of a former member.
+
+    This serves GET /v1/leftovers/snapshot.  Raises Refused.
+    """
     leftover = model.record.leftover(member)
     if leftover is None or leftover.released:
         raise Refused(404, f"no agent keeps data of a former member {member[:80]!r}")

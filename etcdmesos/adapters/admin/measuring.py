@@ -154,6 +154,7 @@ class _Interval:
     db_bytes: int
 
     def add(self, new: Measurement) -> None:
+        """Update the mean write rate, and the maximum latency and database size, with `new`."""
         self.count += 1
         self.writes += (new.writes_per_second - self.writes) / self.count
         latencies = [
@@ -181,6 +182,7 @@ class Series:
             self._put(number, _Interval(1, new.writes_per_second, new.commit_seconds, new.db_bytes))
 
     def _put(self, number: int, interval: _Interval) -> None:
+        """Store `interval`, and drop those that are `max_intervals` or more away from it."""
         self._intervals[number] = interval
         # Also delete future intervals, which exist if the clock was turned back.
         for old in [
@@ -256,6 +258,7 @@ class LoadMonitor:
             return {"measurements": [series.to_json() for series in self._levels]}
 
     def _run(self) -> None:
+        """Measure the cluster's load and save it periodically, until `close`."""
         try:
             self.load()
             saved_at = time.monotonic()

@@ -48,9 +48,10 @@ class MemberLogs:
     _read_slots: threading.Semaphore = Factory(lambda: threading.Semaphore(MAX_CONCURRENT_READS))
 
     def answer(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
-        """Return the part of a log that the query's `member`, `of`, `before` and `offset` select.
+        """Return part of a member's log as JSON.  Raises Refused.
 
-        Raises Refused.
+        In the query, `of` selects the process, `before=true` the member's previous task, and
+        `offset` the first byte.
         """
         if self.requires_token:
             authenticate(request, tokens, "logs are not shown")
@@ -91,7 +92,10 @@ class MemberLogs:
         before: bool = False,
         offset: int | None = None,
     ) -> dict[str, Any]:
-        """Read a log of the member's task, or with `before` of its earlier one.  Raises Refused."""
+        """Read a log of the member's current task.  Raises Refused.
+
+        If `before` is true, read that of its previous task instead.
+        """
         model, _now = snapshot()
         task = find_log_task(model, member, before=before)
         if task is None:

@@ -64,6 +64,7 @@ def _one_of(name: str, values: Sequence[str], current: str) -> Iterator[Sample]:
 
 
 def _stats(model: Model, now: float) -> Iterator[Sample]:
+    """Yield the metrics that repeat fields of GET /stats."""
     stats = report.stats(model, now)
     for name in (
         "healthy",
@@ -81,6 +82,7 @@ def _stats(model: Model, now: float) -> Iterator[Sample]:
 
 
 def _health(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[Sample]:
+    """Yield the metrics on availability, voters, and findings (problems shown in the status)."""
     health = assess(model, now)
     verdict = availability(model, now)
     yield from _one_of("verdict", [state.value for state in State], verdict.state.value)
@@ -120,6 +122,7 @@ def _backups(model: Model, now: float) -> Iterator[Sample]:
 
 
 def _change_log(model: Model, now: float) -> Iterator[Sample]:
+    """Yield the metrics of the change log, the continuous backup of writes, if it is enabled."""
     if not model.settings.change_log_interval:
         return
     yield "change_log_unstored_seconds", unstored_seconds(model, now)
@@ -130,6 +133,7 @@ def _change_log(model: Model, now: float) -> Iterator[Sample]:
 
 
 def _checks(model: Model) -> Iterator[Sample]:
+    """Yield the metrics of the last comparison of members' data, and of the last test restore."""
     if model.comparison.last_result.conclusive:
         yield (
             "last_comparison_timestamp_seconds",
@@ -142,6 +146,7 @@ def _checks(model: Model) -> Iterator[Sample]:
 
 
 def _recoveries(model: Model) -> Iterator[Sample]:
+    """Yield the metrics of the last reseed and the last restore, if there were any."""
     for reseed in model.record.reseeds[-1:]:
         yield "last_reseed_timestamp_seconds", reseed.at
         yield "last_reseed_generation", reseed.generation
@@ -155,4 +160,5 @@ def _recoveries(model: Model) -> Iterator[Sample]:
         yield "last_restore_generation", restore.generation
         yield "last_restore_revision", restore.revision
         yield "last_restore_highest_revision", restore.highest_revision
+        # CLOSED: the former cluster was made read-only first, so no write is missing.
         yield "last_restore_lossless", restore.former == CLOSED

@@ -99,5 +99,6 @@ _ACCEPTED = {
 
 
 def _problem(description: str) -> dict[str, Any]:
+    """Return the OpenAPI description of an error response."""
     schema = {"$ref": "#/components/schemas/Problem"}
     return {"description": description, "content": {"application/problem+json": {"schema": schema}}}

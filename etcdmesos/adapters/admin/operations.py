@@ -91,7 +91,7 @@ class Operation:
 
 
 def parameter_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
-    """Return the fields of the event `kind` that the operator supplies, by name."""
+    """Return the fields that the event class `kind` adds to its base: the request's parameters."""
     base_fields = fields(OperatorAsked)
     return {
         field.name: field
@@ -101,7 +101,7 @@ def parameter_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
 
 
 def _json_default(default: object) -> object:
-    """Return a field's default as the API shows it, where an absent moment is an empty string."""
+    """Return a field's default as the API shows it: None becomes an empty string."""
     return "" if default is None else default
 
 
@@ -113,9 +113,9 @@ class InvalidMoment(BadUsage):
 
 
 def parse_moment(text: str) -> Moment | None:
-    """Parse the parameter `at`, or return None if it is empty.  Raises InvalidMoment.
+    """Parse `at`, the point in time to restore, or return None if it is empty.
 
-    A caller does not know this host's time zone, so the default is UTC.
+    A caller does not know this host's time zone, so the default is UTC.  Raises InvalidMoment.
     """
     try:
         return moments.parse_moment(text, zone=UTC).moment if text else None
@@ -316,10 +316,11 @@ class Operator:
     def ask(
         self, kind: type[OperatorAsked], params: Mapping[str, Any], by: str = ""
     ) -> AnswerOperator:
-        """Post the request `kind` for the operator named `by`, and return the controller's answer.
+        """Send an operator's request to the controller, and wait for the answer.
 
-        Raises BadUsage if `params` are invalid.  Raises TimeoutError after ANSWER_SECONDS, although
-        the operation may have started.
+        `kind` is the request's event class, and `by` the operator's name.  Raises BadUsage if
+        `params` are invalid.  Raises TimeoutError after ANSWER_SECONDS, although the operation may
+        have started.
         """
         number = next(self._numbers)
         try:

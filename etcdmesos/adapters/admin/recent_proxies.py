@@ -25,7 +25,10 @@ class RecentProxies:
         """Each proxy with the time of its last request, oldest first."""
 
     def add(self, header: str, address: str) -> None:
-        """Keep a report from `address`, unless it is malformed or for another framework."""
+        """Keep the status report that a proxy at `address` has sent in an HTTP header.
+
+        A report that is malformed or for another framework is ignored.
+        """
         model, now = self._snapshot()
         report = decode(header)
         if report is None or report.framework != model.settings.framework_name:
@@ -40,13 +43,14 @@ class RecentProxies:
                 self._entries.move_to_end(key)
 
     def current(self) -> list[SeenProxy]:
-        """Return the proxies that have asked within LISTED_SECONDS."""
+        """Return the proxies that have polled this scheduler within LISTED_SECONDS."""
         _, now = self._snapshot()
         with self._lock:
             self._drop_silent(now)
             return [proxy for _, proxy in self._entries.values()]
 
     def _drop_silent(self, now: float) -> None:
+        """Forget the proxies that have not polled for LISTED_SECONDS.  The oldest come first."""
         while self._entries:
             asked_at, _ = next(iter(self._entries.values()))
             if now - asked_at < LISTED_SECONDS:

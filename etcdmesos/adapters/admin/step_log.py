@@ -34,6 +34,7 @@ def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], 
     skip_until = 0.0
 
     def log_wait_reasons(before: Model, after: Model, now: float) -> None:
+        """Log what the scheduler is waiting for, with a rate limit."""
         nonlocal skip_until
         if now < skip_until:
             return
@@ -63,7 +64,10 @@ def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], 
 def entries_of_step(
     events: EventLog, event: Event, before: Model, step: Step[Model, Record], now: float
 ) -> Iterator[HistoryEntry]:
-    """Yield a step's history entries: new requests, other events, and results of requests."""
+    """Yield the history entries for one step of the controller.
+
+    They are operators' new requests, other events, and the results of requests (orders).
+    """
     yield from request_entries(event, step)
     yield from history_of(event, before, step, now)
     # The caller has added the request to `events` by now, so it can end in the same step.

@@ -186,13 +186,13 @@ def _accepted_response(answer: AnswerOperator, events: EventLog) -> Response:
 
 
 def _order_response(request: Request, events: EventLog, snapshot: Snapshot) -> Response:
-    """Return the state of the request whose ID is in the path.  Raises Refused if it is unknown."""
+    """Serve the state of an operator's request (order).  Raises Refused if its ID is unknown."""
     order_id = request.path_params["id"]
     if state_and_result := events.order_state(order_id):
         return Json({"state": state_and_result[0], "result": state_and_result[1]})
     model, _ = snapshot()
     if model.may_change_record and order_id.startswith(f"{model.record.epoch}."):
-        # A scheduler drops one of its own requests only after it has ended.
+        # The ID has this scheduler's epoch.  It forgets its own requests only after they end.
         return Json({"state": "failed", "result": "the result is no longer in the history"})
     raise Refused(404, "this scheduler's history has no such command")
 
@@ -230,7 +230,7 @@ def _query_parameters(request: Request, operation: Operation) -> dict[str, Any]:
 
 
 def _requested_events(request: Request, events: EventLog) -> tuple[list[Entry], int]:
-    """Return `EventLog.since` for the ID in `?after=`, or in a reconnecting browser's header."""
+    """Return the events that the client has not seen yet, and the event log's position."""
     last_id = request.query_params.get("after", request.headers.get("Last-Event-ID"))
     try:
         return events.since(last_id)

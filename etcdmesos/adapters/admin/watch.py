@@ -60,6 +60,10 @@ class Watch:
     async def _messages(
         self, entries: list[Entry], position: int, *, status: bool, events: bool
     ) -> AsyncIterator[str]:
+        """Yield server-sent events forever: status changes, log entries and heartbeats.
+
+        `entries` are sent before those that are logged after `position`.
+        """
         yield f"retry: {RECONNECT_MILLISECONDS}\n\n"
         sent_status = ""
         silent_seconds = 0.0

@@ -372,6 +372,7 @@ class CertificatePort(Port):
         self._authority = authority
 
     def _carry_out(self, command: Command) -> Event:
+        """Sign a member's certificate, and return the event that carries it."""
         assert isinstance(command, SignCertificate)
         # The controller's time is based on the system clock at startup, which may have been
         # adjusted since.  Shift the validity to the system clock, and shift the reported expiry
@@ -444,6 +445,7 @@ def self_renewing_identity(
     identity = Identity(authorities=authority.certificates)
 
     def tls_identity() -> Identity:
+        """Return the current identity, after issuing a new certificate if one is due."""
         nonlocal issued_at, renew_at, identity
         with lock:
             if not issued_at <= (now := clock()) < renew_at:  # the clock may jump back

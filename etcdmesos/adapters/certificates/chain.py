@@ -12,10 +12,11 @@ from etcdmesos.certificates.expiry import Expiry
 
 
 def verified(identity: Identity) -> tuple[Identity, Expiry]:
-    """Return `identity` without the CA certificates that it outlives, and its expiry.
+    """Verify `identity`, and return it together with its expiry dates.
 
-    etcd accepts any valid chain, but OpenSSL stops at a trusted intermediate even if that has
-    expired.  So each CA certificate is tried alone.  Raises ssl.SSLError if none verifies it.
+    CA certificates are dropped from it if they expire before the last one that verifies it.  etcd
+    accepts any valid chain, but OpenSSL stops at a trusted intermediate even if that has expired.
+    So each CA certificate is tried alone.  Raises ssl.SSLError if none verifies it.
     """
     loaded = split_certificates(identity.authorities)
     # A renewed certificate supersedes the one with the same subject.
@@ -49,6 +50,7 @@ def client_expiry(identity: Identity) -> float:
 
 
 def _verifies(authority: bytes, identity: Identity) -> bool:
+    """Return whether a peer that trusts only the CA certificate `authority` accepts `identity`."""
     try:
         check(identity, authority)
     except ssl.SSLError:
@@ -57,6 +59,7 @@ def _verifies(authority: bytes, identity: Identity) -> bool:
 
 
 def _subject(authority: bytes) -> str:
+    """Return a CA certificate's subject, as text for comparisons."""
     parsed = Identity(authorities=authority).context.get_ca_certs()
     return repr([certificate["subject"] for certificate in parsed])
 

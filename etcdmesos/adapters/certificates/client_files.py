@@ -68,10 +68,10 @@ class ClientFiles:
         return ""
 
     def cause_of(self, connection_errors: str) -> str:
-        """Return which file explains these errors of connections to the cluster, or "".
+        """Return which TLS file causes `connection_errors` and how to fix it, or "" if none does.
 
-        The files alone cannot show this: all three may belong to another cluster, and members may
-        trust more CAs than the CA file has.
+        Reading the files cannot show this: CA, certificate and key may all belong to another
+        cluster, and members may trust more CAs than the CA file has.
         """
         if _UNKNOWN_ISSUER.search(connection_errors):
             return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA}"

@@ -181,6 +181,7 @@ def identity_from_files(
     logged_problem = ""
 
     def read() -> Identity:
+        """Read the TLS files, and check that they load if they have changed.  Raises BadUsage."""
         nonlocal last_valid
         current = Identity(
             authorities=certificates_in(authorities),

@@ -107,6 +107,7 @@ class Finder:
             gateway = self._gateway(url)
             try:
                 listing = gateway.list_members()
+                # `refusal` says why etcd denies the scheduler access, and is empty if it does not.
                 refusal = listing.refusal or self._password_login_error(url)
                 return evolve(listing, refusal=refusal), cluster_version_or_empty(gateway)
             except GatewayError as error:
@@ -181,7 +182,11 @@ class Finder:
         return {}
 
     def _check_peer_urls(self, member: FoundMember) -> FoundMember:
-        """Return `member`, with the error if a new member here could use none of its peer URLs."""
+        """Test whether a new member on this host could reach `member` at any of its peer URLs.
+
+        Returns `member`.  If no URL works, it carries the TLS error in `peer_refusal`, or else the
+        connection error in `peer_failure`.
+        """
         failure = "it has no peer URL"
         tls_error = ""
         for url in member.peer_urls:

@@ -117,9 +117,10 @@ class Gateway:
         return health
 
     def probe(self) -> MemberHealth:
-        """Return the member's status, even if its database is blocked.  Raises GatewayError.
+        """Return the member's status, even if its database is blocked, as by a defragmentation.
 
-        A member that shows a sign of life within the timeout gets as long again to respond.
+        If Status hangs but the member still answers other requests, this may take twice the
+        timeout.  Raises GatewayError.
         """
         if self.user is None:
             return self._status("")
@@ -128,7 +129,7 @@ class Gateway:
         return health
 
     def _status(self, token: str) -> MemberHealth:
-        """Call Status, and fall back on the pages without a login if it is denied or hangs."""
+        """Call Status.  If it is denied or hangs, use etcd's HTTP endpoints that need no login."""
         deadline = Deadline.from_now(self.timeout)
         share = _STATUS_SHARE_WITH_TOKEN if token else _STATUS_SHARE
         status_deadline = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
@@ -140,7 +141,8 @@ class Gateway:
                 raise
             if self.user is not None:
                 self.user.note_rejection(token, str(error))
-            # With a token, Status may only have waited for the member to learn that token.
+            # A hang means a blocked database only if no token was sent.  With a token, Status may
+            # just have waited for the member to learn that token.
             blocked = not (error.lacks_access or token)
             if blocked and time.monotonic() < status_deadline.until - _CLOCK_TOLERANCE_SECONDS:
                 raise  # it failed, and did not time out
@@ -173,10 +175,11 @@ class Gateway:
         return evolve(_parse_member_list(response), refusal=access_error)
 
     def _list_without_denied_read(self, deadline: Deadline) -> MemberList | None:
-        """Return the list of a cluster with users, or None if a read must confirm the quorum.
+        """List the members of a cluster with authentication, without reading a key first.
 
         With TLS, etcd logs a stack trace for each read that it denies, and every proxy lists the
-        members every two seconds.  Raises GatewayError.
+        members every two seconds.  Returns None if the caller must do that read anyway, to confirm
+        the quorum.  Raises GatewayError.
         """
         access_error = self._hashkv_access_error(deadline)
         if not access_error or not has_linearizable_member_list(
@@ -192,12 +195,16 @@ class Gateway:
         return evolve(_parse_member_list(response), refusal=access_error)
 
     def _hashkv_access_error(self, deadline: Deadline) -> str:
-        """Return etcd's error if it needs a user.  Older versions lack this route, and give ""."""
+        """Test access with a HashKV call, and return etcd's error if it is denied, or else "".
+
+        Older versions of etcd lack this route, and also give "".
+        """
         try:
             self.call("/v3/maintenance/hashkv", {"revision": str(FUTURE_REVISION)}, deadline)
         except GatewayError as error:
             if error.lacks_access:
                 return str(error)
+            # Without a gRPC code, only a missing route (NOT_ETCD) is expected.
             if error.code is None and error.outcome is not Outcome.NOT_ETCD:
                 raise
         return ""

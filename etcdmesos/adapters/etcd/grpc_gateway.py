@@ -88,6 +88,7 @@ class GrpcGateway(Gateway):
     """A Gateway that does not need etcd's JSON gateway.  `call` takes the paths in _CALLS only."""
 
     def _send(self, path: str, request: Any, deadline: Deadline, token: str) -> dict[str, Any]:
+        """Send the request for a JSON gateway `path` over gRPC, and return the response as JSON."""
         method, request_fields, response_fields = _CALLS[path]
         seconds = round(deadline.until - time.monotonic(), 2)
         if seconds <= 0:
@@ -117,6 +118,7 @@ def _encode_request(request: Mapping[str, Any], fields: Fields) -> bytes:
     parts = []
     for name, json_value in request.items():
         number, kind = fields[name]
+        # A repeated field has its type in a list, such as [str].
         kind, values = (kind[0], json_value) if isinstance(kind, list) else (kind, [json_value])
         parts += [encoded({number: _wire_value(value, kind)}) for value in values]
     return b"".join(parts)
@@ -128,6 +130,7 @@ def _wire_value(value: Any, kind: Any) -> int | bytes:
         return str(value).encode()
     if kind is bytes:
         return base64.b64decode(value)
+    # An enum's type is the tuple of its names.
     return kind.index(value) if isinstance(kind, tuple) else int(value)
 
 
@@ -145,4 +148,5 @@ def _decode_message(message: Message, fields: Fields) -> dict[str, Any]:
 
 
 def _decode_field(data: bytes, kind: Any) -> Any:
+    """Decode a string if `kind` is str, or else a nested message whose schema is `kind`."""
     return data.decode(errors="replace") if kind is str else _decode_message(Message(data), kind)

@@ -101,7 +101,7 @@ class _Reader:
         """When to read next, by time.monotonic()."""
 
     def wait(self, deadline: float | None) -> None:
-        """Wait until the pause is over and the socket is readable.  Raises TimeoutError."""
+        """Wait until the next read is due and the socket is readable.  Raises TimeoutError."""
         time.sleep(max(0.0, self._next_read_at - time.monotonic()))
         remaining = None if deadline is None else deadline - time.monotonic()
         if (remaining is not None and remaining <= 0) or not self._readable.poll(
@@ -178,6 +178,7 @@ class _Reader:
             ) + consumed_bytes.to_bytes(4)
 
     def _handle_control_frame(self, frame: bytes) -> None:
+        """Pass an HTTP/2 frame to the h2 library.  Raises StreamFailed if it ends the stream."""
         if process_frames(self._http2, frame, self._data):
             raise StreamFailed(_ENDED)
 

@@ -111,7 +111,9 @@ class Hasher:
         try:
             return data_hash.compact_revision > 0 and not self.count_keys(data_hash.revision)
         except GatewayError as error:
-            return "corrupt cluster" not in str(error)  # under that alarm nothing is compacted
+            # An error counts as unreliable, except under the CORRUPT alarm, which stops
+            # compactions.
+            return "corrupt cluster" not in str(error)
 
     def revision(self) -> int:
         """Return the newest revision of this member."""
@@ -125,6 +127,7 @@ class Hasher:
         return bisect_left(range(self.revision()), True, lo=1, key=self._can_read)
 
     def _can_read(self, revision: int) -> bool:
+        """Return whether this member can still read at `revision`, which may be compacted."""
         try:
             self._call("KV/Range", {_KEY: b"\0", _REVISION: revision, _SERIALIZABLE: 1})
         except GatewayError as error:
@@ -164,6 +167,7 @@ class Hasher:
             self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **alarm_fields})
 
     def _call(self, method: str, request: Mapping[int, int | bytes]) -> Message:
+        """Call the gRPC `method` with these protobuf fields, and check who responds."""
         response = self.with_token(partial(self._send, method, encoded(request)))
         if self.cluster_id not in ("", f"{_header(response).number(_CLUSTER_ID):016x}"):
             raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
@@ -195,7 +199,9 @@ def hash_members(
 ) -> tuple[dict[str, DataHash], dict[str, Position], dict[str, str]]:
     """Hash the members at one revision, and return their hashes, positions and errors, by name.
 
-    A member is skipped if hashing would block its writes for more than `stall` seconds.
+    A position bounds a member's revision at one raft index.  A hash's scope is the range of
+    revisions that it covers.  A member is skipped if hashing would block its writes for more than
+    `stall` seconds.
     """
     skipped: dict[str, str] = {}
     for name, member in members.items():
@@ -225,14 +231,15 @@ def hash_members(
 
 
 def positions_of(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:
-    """Return bounds for each member's revision and compaction at the highest commit index.
+    """Return lower and upper bounds for each member's revision at one common raft index.
 
-    Each member is read before and after it reaches that index.  Members that fail or lag are left
-    out.
+    That is the highest commit index, and each member is read before and after it gets there.  With
+    `with_compacted`, the compacted revision is read too.  Members that fail or lag are left out.
     """
     members = {name: evolve(member, seconds=CATCH_UP_SECONDS) for name, member in members.items()}
 
     def read(member: Hasher) -> tuple[int, int]:
+        """Return the member's revision, and its compacted revision or 0 if that is not read."""
         compacted = 0
         if with_compacted:
             with contextlib.suppress(GatewayError):  # etcd may reject reads under CORRUPT

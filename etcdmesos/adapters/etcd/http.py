@@ -130,6 +130,7 @@ def send_request(
 
 
 def _outcome(error: RequestFailed) -> Outcome:
+    """Classify a failed request by whether it may have reached etcd."""
     match error:
         case NotConnected():
             return Outcome.UNREACHABLE

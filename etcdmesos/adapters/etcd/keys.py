@@ -156,6 +156,7 @@ class KeyClient:
 
 
 def _restore_operation(difference: Difference) -> dict[str, Any]:
+    """Return the transaction operation that resets one key to its state in the backup."""
     if difference.in_backup is None:
         return {"request_delete_range": {"key": _base64(difference.key)}}
     put = {
@@ -223,9 +224,10 @@ def write_differences(
     *,
     dry_run: bool,
 ) -> Progress:
-    """Write `differences` in batches, but skip keys that have changed since they were read.
+    """Restore the keys that differ from the backup, in batches.  Raises GatewayError.
 
-    Counts the keys in `progress`, and returns it.  Raises GatewayError.
+    Keys that have changed since they were read are skipped.  Returns `progress`, in which all keys
+    have been counted.
     """
     for batch in batches(differences):
         skipped = [] if dry_run else keys.put_back(batch)

@@ -83,12 +83,15 @@ class _MemberPort(Port):
         self._external_tls_identity = external_tls_identity or tls_identity
 
     def _tls_identity_for(self, command: ToMember) -> IdentityProvider | None:
+        """Return the TLS identity for the command's member, which may run `outside` Mesos."""
         return self._external_tls_identity if command.outside else self._tls_identity
 
     def _gateway(self, command: ToMember, timeout: float) -> Gateway:
+        """Return a client for the command's member, which logs in as the scheduler's etcd user."""
         return evolve(self._anonymous_gateway(command, timeout), user=self._user)
 
     def _anonymous_gateway(self, command: ToMember, timeout: float) -> Gateway:
+        """Return a client without a login.  A member outside Mesos may lack the JSON gateway."""
         gateway_class = GrpcGateway if command.outside else Gateway
         return gateway_class(command.client_url, timeout, None, self._tls_identity_for(command))
 
@@ -146,9 +149,9 @@ class EtcdAdapter(_MemberPort):
         self._import_due.set()
 
     def _import_progress_probe(self) -> None:
-        """Import gRPC once there is a member to probe, while a new cluster elects its leader.
+        """Import the gRPC write probe at the first command, or after a delay at the latest.
 
-        Any earlier, the import would hold Python's global lock while agents download programs.
+        At startup, this slow import would hold the GIL while agents download programs from here.
         """
         self._import_due.wait(_IMPORT_DELAY_SECONDS)
         if self._closed:
@@ -159,6 +162,7 @@ class EtcdAdapter(_MemberPort):
             log.exception("python-etcd3 or gRPC cannot be imported: writes cannot be checked")
 
     def _queue_timeout(self, command: Command, /) -> float:
+        """Return the seconds for which `command` may wait for a free thread."""
         match command:
             case ProbeMember():
                 return self._probe_timeout
@@ -168,6 +172,7 @@ class EtcdAdapter(_MemberPort):
                 return self._change_timeout
 
     def _carry_out(self, command: Command, /) -> Event:
+        """Execute `command` against etcd, and return the event that reports its result."""
         match command:
             case ProbeMember():
                 return self._probe(command)
@@ -182,6 +187,7 @@ class EtcdAdapter(_MemberPort):
                     members=evolve(members, cluster_version=cluster_version_or_empty(gateway))
                 )
             case FindOutsiders(client_urls=urls):
+                # Inspect a cluster that runs outside Mesos, before it is adopted.
                 finder = Finder(
                     self._change_timeout, self._user, self._external_tls_identity, self._trial
                 )
@@ -216,6 +222,7 @@ class EtcdAdapter(_MemberPort):
         timeout = self._progress_timeout
         prove = _load_prove_progress()
         if command.patient:
+            # Wait as long as etcd itself would wait for a write.
             timeout = max(timeout, _ETCD_REQUEST_SECONDS)
         client_url = command.client_url
         tls_identity = self._tls_identity_for(command)
@@ -226,6 +233,7 @@ class EtcdAdapter(_MemberPort):
                 return
 
             def prove_as_user(token: str) -> None:
+                """Commit a harmless proposal with `token`, to prove that the quorum works."""
                 prove(client_url, timeout, token, tls_identity)
                 if tls_identity is not None and not token:
                     # A certificate is enough for the proposal, but executors need a token for
@@ -276,6 +284,7 @@ class _Pool:
 
 
 def _load_prove_progress() -> Callable[[str, float, str, IdentityProvider | None], None]:
+    """Import and return the function that tests a quorum with a harmless proposal."""
     # Imported late, because gRPC is a third of the scheduler's imports and is needed last.
     from etcdmesos.adapters.etcd.progress import prove_progress
 
@@ -376,6 +385,7 @@ class EtcdHashing(_MemberPort):
         return Hasher(member.client_url, command.seconds, login, command.cluster_id, tls_identity)
 
     def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
+        """Return `call(token)` with the etcd user's token, or with "" if there is no user."""
         if self._user is None:
             return call("")
         return self._user.call_with_token(

@@ -51,7 +51,10 @@ def prove_progress(
 
 
 def _raise_unless_committed(code: grpc.StatusCode, details: str, timeout: float) -> None:
-    """Raise GatewayError unless this gRPC error shows that the revocation was committed."""
+    """Raise GatewayError unless this gRPC error shows that the write probe was committed.
+
+    The probe revokes a lease that cannot exist, so even its success is an error.
+    """
     if code is grpc.StatusCode.NOT_FOUND and "lease not found" in details:
         return
     # Under the CORRUPT alarm etcd refuses changes while applying them: after a quorum's commit.

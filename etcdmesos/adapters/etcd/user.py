@@ -75,12 +75,13 @@ class EtcdUser:
         return self._token
 
     def drop_token_unless_from(self, cluster_id: str) -> None:
-        """Drop the token if a cluster other than `cluster_id` issued it, as before a reseed."""
+        """Drop the login token if a cluster other than `cluster_id` issued it."""
         if self._cluster_id != cluster_id:
             self._token = ""
 
     def note_rejection(self, token: str, error: str) -> None:
         """Make the next call log in again, if `error` says that a member does not know `token`."""
+        # A fresh token is kept for a while, because each login costs etcd a slow hash.
         pause_is_over = time.monotonic() >= self._token_issued_at + LOGIN_PAUSE_SECONDS
         if token == self._token and pause_is_over and login_may_help(error, token):
             self._token_rejected = True

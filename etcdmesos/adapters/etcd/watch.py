@@ -88,10 +88,11 @@ class Watch:
         threading.Thread(target=run, name="etcd-watch", daemon=True).start()
 
     def look(self) -> tuple[int, Users]:
-        """Return the member's current revision and users, within about LOOK_SECONDS.
+        """Check that the watch works, and return the member's revision and authentication state.
 
-        This needs no quorum.  Raises RevisionCompacted if the next revision is unavailable, and
-        another EtcdMesosError if the stream or the member has failed.  The watch is then unusable.
+        This takes up to about LOOK_SECONDS, and needs no quorum.  Raises RevisionCompacted if the
+        next revision is unavailable, and another EtcdMesosError if the stream or the member has
+        failed.  The watch is then unusable.
         """
         deadline = Deadline.from_now(LOOK_SECONDS)
         if not self._started.wait(LOOK_SECONDS):
@@ -101,6 +102,7 @@ class Watch:
         try:
             revision, users = self._member.read_state(deadline)
         except GatewayError:
+            # If the stream is ending too, let it deliver its last revisions and its own error.
             self._ended.wait(_LAST_REVISIONS_SECONDS)
             self._raise_failure()
             raise
@@ -131,7 +133,7 @@ class Watch:
             )
 
     def _run(self, cluster_id: str, user: EtcdUser | None) -> None:
-        """Run the watch in its thread, and save the error that ends it for `look` to raise."""
+        """Run the watch in its thread, and save its final error for the next health check."""
         try:
             # Imported late, because gRPC is slow to import.
             from etcdmesos.adapters.etcd.watched_member import WatchedMember
@@ -197,6 +199,7 @@ class Watch:
         revisions = list[Revision]()
         try:
             for number, changes, leases in self._consecutive_revisions(responses):
+                # The leases' TTLs and the revision's time are not known yet, so they are 0.
                 ttls = tuple([(lease, 0) for lease in leases])
                 revisions.append(Revision(number, 0.0, tuple(changes), ttls))
         finally:
@@ -225,6 +228,7 @@ class Watch:
 
 
 def _with_access_remedy(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:
+    """Add advice to `error` if etcd has denied access.  Return other errors unchanged."""
     if not (isinstance(error, GatewayError) and error.lacks_access):
         return error
     remedy = "check its password and root role" if has_user else "set -etcd-credentials-file"

@@ -102,7 +102,8 @@ class WatchedMember:
             self._check_cluster_id(response)
             return response.header.revision, Users(self._auth_revision(deadline), enabled=True)
         self._check_cluster_id(response)
-        # etcd replies to a client before it raises the applied index, so compare the commit index.
+        # Read the users again only if raft has advanced.  Compare the commit index, because etcd
+        # replies to a client before it raises the applied index.
         if self._cached_users is None or self._cached_users[0] != response.raftIndex:
             self._cached_users = response.raftAppliedIndex, self._read_users(deadline)
         return response.header.revision, self._cached_users[1]
@@ -111,6 +112,7 @@ class WatchedMember:
         """Return the auth revision, and whether authentication is enabled (None if unknown)."""
         denied = self._needs_user(deadline)
         revision = self._auth_revision(deadline)
+        # An accepted call proves that authentication is off, unless our certificate names a user.
         if denied or not self._may_be_root:
             return Users(revision, denied)
         if not revision:
@@ -172,6 +174,7 @@ class WatchedMember:
     def serve_ttl_queue(self, queue: TtlQueue) -> None:
         """Fetch the TTLs that `queue` waits for, until this client is closed."""
         while not self._closed.is_set():
+            # After a partial batch, pause so that more puts can share the next request.
             if 0 < queue.fetch_batch(self._lease_ttls, _RETRY_SECONDS) < LEASES_PER_BATCH:
                 self._closed.wait(_PAUSE_SECONDS)
 

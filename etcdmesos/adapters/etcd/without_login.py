@@ -60,9 +60,10 @@ def health_without_login(
     *,
     blocked: bool = False,
 ) -> MemberHealth:
-    """Read what Status would report, but only the first alarm.  Raises `access_error` on failure.
+    """Read a member's status from its HTTP endpoints, after the Status call has failed.
 
-    Only the alarm needs the member's database.  It is skipped if that is known to be `blocked`.
+    They show only the first alarm.  That alone needs the member's database, so it is skipped if the
+    database is known to be `blocked`.  Raises `access_error`, the error of Status, on failure.
     """
     try:
         variables = _read_debug_vars(client_url, deadline, tls_identity)
@@ -255,7 +256,7 @@ def members_at_peer_url(
 def _alarms(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
 ) -> tuple[Alarm, ...] | None:
-    """Return the cluster's first alarm, without its member; or None if the database is blocked."""
+    """Return the alarm that /health names, if any, or None if a blocked database makes it hang."""
     try:
         # A serializable check needs no quorum.
         response = send_request(

@@ -27,6 +27,7 @@ def last_transaction(descriptor: int) -> bbolt.Meta:
     try:
         first = meta_at(0)
     except bbolt.NotReadable:
+        # The first meta page is damaged, so guess the page size to find the second.
         with suppress(bbolt.NotReadable):
             return meta_at(_USUAL_PAGE_SIZE)
         raise

@@ -105,6 +105,7 @@ class Tree:
         return self._levels[level][0][1]
 
     def _write_leaf(self, names_and_values: list[bytes]) -> None:
+        """Write one leaf page from a flat list in which names and values alternate."""
         body = bbolt.leaf_body(names_and_values, self._flags)
         self._link(
             0,
@@ -127,6 +128,7 @@ class Tree:
             self._write_branch(level, self._children_per_branch)
 
     def _write_branch(self, level: int, count: int) -> None:
+        """Write a branch page as the parent of the first `count` pages that wait at `level`."""
         children = self._levels[level][:count]
         del self._levels[level][:count]
         page = self._writer.add_page(bbolt.IS_BRANCH, count, bbolt.branch_body(children))

@@ -51,13 +51,14 @@ class Database(AbstractContextManager["Database"]):
 def live_entries(
     reader: Reader, revision: int, prefix: bytes = b"", *, by_key: bool = False
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the name and value of the last entry of each key below `prefix` at `revision`.
+    """Yield the newest database entry, as of `revision`, of each key that starts with `prefix`.
 
-    Deleted keys are left out.  Entries are sorted by name, which is revision order, or by key with
-    `by_key`.  Raises NotReadable and OSError.
+    An entry is a name (its encoded revision) and a value (etcd's KeyValue).  Deleted keys are left
+    out.  The order is by revision, or by key with `by_key`.  Raises NotReadable and OSError.
     """
 
     def changes() -> Iterator[tuple[bytes, bytes, int, int]]:
+        """Yield the key, bbolt name, file offset and size of each matching change."""
         end = buckets.first_name(revision + 1)
         for name, value, offset in reader.entries_with_offsets(buckets.KEYS):
             if name >= end:
@@ -108,6 +109,7 @@ def entry_in(key_value: bytes) -> Entry:
 
 def key_in(key_value: bytes) -> bytes:
     """Decode only the key of a KeyValue, which is its first field.  Returns b"" if it has none."""
+    # The first byte must be the key's protobuf tag: its field number, and wire type 2 (bytes).
     if not key_value or key_value[0] != _KEY << 3 | 2:
         return b""
     try:

@@ -20,11 +20,10 @@ from etcdmesos.etcd import bbolt, buckets
 def after_overlap(
     snapshot: Path, revisions: Iterator[Revision], last: int
 ) -> tuple[int, Iterator[Revision]]:
-    """Return the newest revision of `snapshot` that the log does not contradict, and the log's
-    rest.
+    """Find the revision up to which `snapshot` agrees with the change log (the backed-up writes).
 
-    `revisions` come from the change log, are consecutive, and end with `last`.  Raises
-    MissingRevision, NotReadable and OSError.
+    Returns that revision, and the rest of `revisions`.  Those come from the change log, are
+    consecutive, and end with `last`.  Raises MissingRevision, NotReadable and OSError.
     """
     with Database(snapshot) as database:
         facts = database.facts

@@ -72,7 +72,10 @@ class MissingRevision(EtcdMesosError):
 
 
 def facts_of(path: Path) -> Facts:
-    """Read a snapshot's Facts without verifying its hash.  Raises NotReadable and OSError."""
+    """Read a snapshot's revision, compaction and auth state, without verifying its hash.
+
+    Raises NotReadable and OSError.
+    """
     with Database(path) as database:
         return database.facts
 
@@ -89,14 +92,12 @@ def rewrite(
     room: int = 0,
     verified: bool = False,
 ) -> Written:
-    """Write `source` and those of `revisions` that are newer as the snapshot `to`.
+    """Write the new snapshot `to`: the snapshot `source`, plus those `revisions` that are newer.
 
-    With `until` the result has exactly that revision, and no later one is taken from `revisions`.
-    With `keep`, the revisions of `source` after that one are replaced by those in `revisions`.
-    With `users_from` it has the users and roles of that snapshot.  If it would be larger than
-    `room` bytes, it is compacted at its revision; it may then still be larger.  `verified`
-    says that the caller has checked the hashes of these files.  The `emptied` buckets lose their
-    entries.
+    `until`, if set, is the exact revision of the result.  `keep`, if set, is the last revision to
+    take from `source`; later ones come from `revisions`.  `users_from` is another snapshot that
+    supplies the users and roles.  The `emptied` bbolt buckets lose their entries.  A result above
+    `room` bytes is compacted, but may still be larger.  `verified` skips the files' hash check.
 
     `to` is replaced, is not synced to disk, and is removed after an error.  Raises NotReadable,
     Compacted, MissingRevision, OSError, and whatever `revisions` raises.
@@ -127,10 +128,10 @@ def rewrite(
 
 
 def remove_leased(source: Path, to: Path) -> Written:
-    """Write `source` as the snapshot `to`, for a restore without leases, their keys and history.
+    """Copy the snapshot `source` to `to`, without its leases, leased keys and history.
 
-    A client whose lease survived would believe that it still has its lock.  Raises NotReadable and
-    OSError.
+    After a restore, a client whose lease survived would believe that it still has its lock.  Raises
+    NotReadable and OSError.
     """
     with _open_verified(source) as database, _create_file(to) as file:
         revision = database.facts.revision
@@ -198,6 +199,7 @@ def _write_with_history(
     keys = Tree(writer)
     revision = min(until or facts.revision, keep or facts.revision, facts.revision)
     newest_entry = _copy_keys(source, keys, revision)
+    # Only an empty database (revision 1) or a compaction explains a revision without an entry.
     if revision not in (1, newest_entry, facts.compacted):
         raise bbolt.damaged_file_error(f"it lacks revision {revision}")
     with scratch_table("leases (name BLOB PRIMARY KEY, value)") as table:
@@ -222,6 +224,7 @@ def _write_with_history(
         # The compaction has deleted all it had to.  etcd 3.4 takes its revision from this mark.
         meta[buckets.FINISHED_COMPACTION] = buckets.first_name(revision)
     writer.add_entries(buckets.META, sorted(meta.items()))
+    # The buckets of users and roles come from `users`, and all remaining ones from the source.
     matching = buckets_from(Origin.MATCHING_BACKUP)
     _copy_buckets(users, writer, users.buckets & matching, emptied)
     _copy_buckets(source, writer, source.buckets - matching - buckets_from(Origin.LOG), emptied)
@@ -280,6 +283,7 @@ class _Leases:
                 self.add_unknown(key, lease)
 
     def add_unknown(self, key: bytes, lease: int) -> None:
+        """Record that `key` was put with `lease`, whose TTL is unknown."""
         self.keys_with_unknown_ttl[hash(key)] = lease
         self._unknown.add(lease)
         self._add(lease, 0)
@@ -287,7 +291,7 @@ class _Leases:
     def guessed_ttls(self) -> dict[int, int]:
         """Return the TTL assumed for each lease that still has keys but no known TTL.
 
-        A former TTL is a guess too, because the ID may have been granted again.
+        A TTL seen earlier is only a guess, because a client may have reused the lease's ID.
         """
         self._flush()
         leases = self._unknown.intersection(self.keys_with_unknown_ttl.values())
@@ -310,11 +314,12 @@ class _Leases:
                 self._flush()
 
     def entries(self) -> Iterator[tuple[bytes, bytes]]:
+        """Return the sorted names and values for etcd's lease bucket."""
         self._flush()
         return self._table.execute("SELECT name, value FROM leases ORDER BY name")
 
     def _flush(self) -> None:
-        """Move the buffered TTLs to the table.  A guess never replaces a stored TTL."""
+        """Move the buffered TTLs to the table.  An unknown TTL (0) never replaces a stored one."""
         for lease, ttl in self._unflushed_ttls.items():
             value = encoded({_LEASE_ID: lease, _LEASE_TTL: ttl or UNKNOWN_TTL})
             self._table.execute(

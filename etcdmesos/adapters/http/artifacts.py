@@ -281,6 +281,7 @@ class Relay:
                 self._download = None
 
     async def _handle_download(self, request: Request) -> Response:
+        """Stream the published backup, if the URL has its secret key and has not expired."""
         with self._lock:
             download = self._download
         requested_key = str(request.path_params["key"]).encode()
@@ -291,7 +292,7 @@ class Relay:
             return PlainTextResponse("there is no such backup\n", status_code=404)
         cleanup = contextlib.ExitStack()
         try:
-            # Read before the response begins, so that the target's error can still be returned.
+            # Read before the response begins, so that a storage error can still be returned.
             blocks = await run_in_threadpool(_open_snapshot, cleanup, download)
         except EtcdMesosError as error:
             return PlainTextResponse(f"{error}\n", status_code=502)

@@ -101,6 +101,7 @@ class LimitedListener(socket.socket):
         self._clients[descriptor] = connection
 
     def _abort_if_still_pending(self, pending: PendingConnection) -> None:
+        """Abort a connection that is still not ready for requests, as in a stuck TLS handshake."""
         if pending in self._clients.values():
             pending.abort()
 
@@ -247,6 +248,7 @@ class TimedConnection(H11Protocol):
         )
 
     def _abort_if_stalled(self, unsent_before: int) -> None:
+        """Abort if the client has read nothing since the last check, or else check again later."""
         unsent_bytes = self.transport.get_write_buffer_size()
         if unsent_bytes >= unsent_before:
             self.abort()

@@ -36,6 +36,7 @@ def addresses(host: str, port: int) -> AddressInfos:
     Addresses without a route are left out, unless none has one.  Without a cached result, this
     blocks as long as DNS takes.  Raises gaierror and UnicodeError.
     """
+    # An IP address needs no lookup.
     with contextlib.suppress(socket.gaierror):
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     server = host, port

@@ -81,6 +81,7 @@ class Intake:
         return expected.receive if time.monotonic() <= expected.until else None
 
     async def _handle_upload(self, request: Request) -> Response:
+        """Pass an executor's snapshot to the receiver that waits for the URL's secret key."""
         size = request.headers.get("content-length", "")
         if not size.isdecimal():
             return PlainTextResponse("Content-Length is required\n", status_code=411)
@@ -120,6 +121,7 @@ class _Body:
                 pass
 
     def _blocks(self) -> Iterator[bytes]:
+        """Yield the request's body, and then report in `complete` whether all of it arrived."""
         complete = False
         try:
             while block := self._wait_for_block():

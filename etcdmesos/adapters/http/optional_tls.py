@@ -22,6 +22,7 @@ class _ProtocolSniffer(asyncio.Protocol):
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
+        """Switch to plain HTTP or to TLS by the client's first byte, and pass `data` on."""
         if data[0] != _TLS_HANDSHAKE:
             self._switch_protocol(self._http)
             self._http.data_received(data)

@@ -59,7 +59,7 @@ class Exporter(Collector):
         return iter(())
 
     def collect(self) -> Iterator[Family]:
-        """Yield the metrics of one snapshot."""
+        """Yield the current values for one scrape, without the metrics that have none."""
         families = {name: _family(metric) for name, metric in self._metrics.items()}
         for name, value, *label_values in self._samples():
             if value is not None:
@@ -73,5 +73,6 @@ class Exporter(Collector):
 
 
 def _family(metric: Metric) -> Family:
+    """Return an empty Prometheus metric family, whose name lacks the type's suffix."""
     stem = metric.name.removesuffix("_total").removesuffix("_info")
     return Family(PREFIX + stem, metric.help, metric.type)

@@ -97,6 +97,7 @@ class _NetworkSources:
     report_headers: Callable[[], Mapping[str, str]]
 
     def scheduler_stats(self, url: str) -> Any:
+        """Return the JSON of GET /stats from the scheduler at `url`.  Raises Unavailable."""
         scheme = "https" if url.startswith("https:") else "http"
         try:
             address = admin_address(url)
@@ -119,7 +120,10 @@ class _NetworkSources:
             raise Unavailable(f"the server at {url!r:.200} is not a scheduler") from error
 
     def _admin_tls_identity(self) -> IdentityProvider | None:
-        """Return the identity for schedulers, whose certificates name their own hosts."""
+        """Return the TLS identity for calling schedulers.
+
+        It verifies the host in the URL, instead of the server name that all members share.
+        """
         tls_identity = self.tls_identity
         return None if tls_identity is None else lambda: evolve(tls_identity(), server_name="")
 
@@ -131,6 +135,7 @@ class _NetworkSources:
             raise Unavailable(NO_CERTIFICATE if lacks_certificate else str(error)) from error
 
     def _list_members(self, url: str) -> MemberList:
+        """List the members through etcd's JSON gateway, or gRPC if it rejects the certificate."""
         try:
             gateway = Gateway(url, MEMBER_TIMEOUT_SECONDS, tls_identity=self.tls_identity)
             return gateway.list_members(allow_partial=True)
@@ -143,16 +148,21 @@ class _NetworkSources:
         return str(self.detector.leading())
 
     def frameworks(self, name: str) -> Sequence[ListedFramework]:
+        """Return the frameworks called `name` with their tasks.  Raises Unavailable."""
         try:
             try:
                 return self._frameworks_from_summary(name)
             except NotThere:
+                # The master is too old for the cheaper requests, so read its whole state.
                 return self.reader.read(STATE_PATHS, StateParser(name)).frameworks
         except Unreadable as error:
             raise Unavailable(str(error)) from error
 
     def _frameworks_from_summary(self, name: str) -> Sequence[ListedFramework]:
-        """Read far less than the whole state.  Raises NotThere if the master is too old for it."""
+        """Read the frameworks called `name` from the master's /state-summary and /tasks.
+
+        That is far less data than /state.  Raises NotThere if the master is too old for it.
+        """
         frameworks = []
         for framework in self.reader.read(SUMMARY_PATHS, StateParser(name)).frameworks:
             path = _TASKS.format(framework.id)
@@ -192,5 +202,6 @@ class FinderPort(Port):
         self._finder.close()
 
     def _carry_out(self, command: Command) -> Event:
+        """Look up the cluster's current members, and return the result as an event."""
         assert isinstance(command, FindCluster)
         return look_up(self._finder)

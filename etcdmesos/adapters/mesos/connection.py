@@ -82,6 +82,7 @@ class PrincipalRefused(StreamEnded):
 
 
 def _unchanged(value: Any) -> Any:
+    """Return `value` as it is.  This replaces the function with which pymesos copies offers."""
     return value
 
 
@@ -199,6 +200,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             self._events.post_disconnected(reason, not_ready=isinstance(ended, NotReady))
 
     def _close_wakeup(self) -> None:
+        """Close the pipe through which `stop` wakes the subscription's thread."""
         with self._lock:
             descriptors: tuple[int, ...] = self._wakeup_fds or ()
             self._wakeup_fds = None
@@ -282,6 +284,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
 
     @staticmethod
     def _exchange_bytes(stream: EventStream, poll_events: int) -> None:
+        """Write to `stream` if it is writable, and read on any other poll event, even an error."""
         if poll_events & select.POLLOUT and stream.want_write():
             stream.write()
         if poll_events & ~select.POLLOUT:
@@ -329,6 +332,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             logger.exception("skipped an event that could not be read", extra={"type": kind})
 
     def on_subscribed(self, info: Mapping[str, Any]) -> None:
+        """Handle SUBSCRIBED: note the heartbeat interval, master capabilities and framework ID."""
         if self._subscribed:
             logger.warning("skipped a second SUBSCRIBED")
             return
@@ -336,7 +340,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         if isinstance(interval, int | float) and 0 < interval < math.inf:
             self._heartbeat_seconds = float(interval)
         capabilities = info.get("master_info", {}).get("capabilities", [])
-        # Both features came with Mesos 1.9, so this capability serves as a version check.
+        # Operation feedback came with Mesos 1.9, as did AGENT_DRAINING, so test for that.
         self.operation_feedback = {"type": "AGENT_DRAINING"} in capabilities
         with self._lock:
             self.framework_id = info["framework_id"]["value"]
@@ -348,6 +352,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         super().on_failure({"status": -1, **failure})
 
     def on_error(self, event: Mapping[str, Any]) -> None:
+        """Handle the master's ERROR event by raising an error that ends the subscription."""
         message = str(event.get("message", ""))
         if _PRINCIPAL_CHANGED in message:
             raise PrincipalRefused

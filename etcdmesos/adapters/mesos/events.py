@@ -71,12 +71,12 @@ class SubscriptionEvents:
         self._refused = False
 
     def post_disconnected(self, reason: str, *, not_ready: bool = False) -> None:
-        """Post the end of the subscription or attempt once, and drop all later events."""
+        """Post Disconnected once, when a subscription ends or fails, and drop all later events."""
         with self._lock:
             if self._ended:
                 return
             self._ended = True
-            # If the attempt was refused, FrameworkRefused has already reported its end.
+            # If the master refused the SUBSCRIBE, FrameworkRefused was posted instead.
             if self.established or not self._refused:
                 self._post(Disconnected(reason=reason, not_ready=not_ready))
 
@@ -88,9 +88,11 @@ class SubscriptionEvents:
     # pymesos' callbacks
 
     def registered(self, driver: Any, _framework_id: Json, master_info: Json) -> None:
+        """Handle the first subscription in the same way as a later one."""
         self.reregistered(driver, master_info)
 
     def reregistered(self, driver: Any, _master_info: Json) -> None:
+        """Tell the controller that the master has accepted the subscription."""
         event = Subscribed(
             framework_id=driver.framework_id,
             master=driver.master,
@@ -103,6 +105,7 @@ class SubscriptionEvents:
                 self._post(event)
 
     def error(self, _driver: Any, message: str) -> None:
+        """Tell the controller that the master has sent an ERROR event for the framework."""
         with self._lock:
             self._refused = True
         self._post_unless_ended(FrameworkRefused(message=truncate_text(message)))
@@ -112,6 +115,7 @@ class SubscriptionEvents:
         for offer in offers:
             try:
                 readable.append(Offer.from_json(offer))
+                # The parser drops all of an offer's resources if a label is not valid UTF-8.
                 if not readable[-1].resources:
                     logger.warning(
                         "an agent is ignored: its resources have a label that is not UTF-8",
@@ -158,6 +162,7 @@ class SubscriptionEvents:
         status = _status  # keeps the parameter name that earlier releases had
         if status.get("uuid") and self._acknowledge_operation is not None:
             self._acknowledge_operation(status)
+        # This scheduler's operation IDs have the form OPERATION-TASK_ID.
         operation, _, task_id = status.get("operation_id", {}).get("value", "").partition("-")
         if status["state"] in OPERATION_REFUSED:
             message = status.get("message", status["state"])

@@ -178,6 +178,7 @@ class MesosExecutor(Port):
         self._begin(command, lambda: self._send(command, subscription))
 
     def _interrupt_commands(self) -> None:
+        """End the subscription when this port closes, which also cancels the calls in progress."""
         if self._subscription is not None:
             self._subscription.stop()
             self._subscription.join(CLOSE_TIMEOUT)

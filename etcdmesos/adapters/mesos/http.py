@@ -48,7 +48,7 @@ class AnswerLost(EtcdMesosError):
 
     @property
     def certain(self) -> bool:
-        """Return False, because the request may have taken effect."""
+        """Return whether it is certain that the request had no effect, which it never is here."""
         return False
 
 

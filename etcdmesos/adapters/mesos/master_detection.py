@@ -38,7 +38,7 @@ class MasterDetector(Protocol):
         ...
 
     def why_none(self) -> str:
-        """Return a one-line reason why `leading` returns None."""
+        """Return a one-line reason why no leading master is known."""
         ...
 
     def close(self) -> None:
@@ -61,6 +61,7 @@ class FixedMaster:
         return str(self._address)
 
     def why_none(self) -> str:
+        """Return the reason for an unknown master.  Only the MasterDetector protocol needs it."""
         return "no leading Mesos master is known"
 
     def close(self) -> None:
@@ -98,7 +99,7 @@ class ZooKeeperMaster:
         return self._leading
 
     def why_none(self) -> str:
-        """Return a one-line reason why `leading` returns None."""
+        """Return a one-line reason why no leading master is known."""
         return self._no_leader_reason
 
     def wait(self, seconds: float) -> str | None:

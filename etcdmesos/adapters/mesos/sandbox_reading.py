@@ -113,6 +113,7 @@ class Sandboxes:
         if offset is not None:
             chunk = self._read_chunk(agent, path, offset)
             return evolve(chunk, text=_strip_noise(noise, chunk.text))
+        # The offset -1 asks for the file's size.
         size, _ = self._read_bytes(agent, path, -1)
         begin = max(0, size - CHUNK_BYTES)
         last_chunk = self._read_chunk(agent, path, begin)
@@ -206,6 +207,7 @@ class Sandboxes:
 
 
 def _parse_chunk(body: Any) -> tuple[int, bytes]:
+    """Return the offset and the raw bytes in an agent's response to /files/read."""
     return int(body["offset"]), body["data"].encode("utf-8", "surrogateescape")
 
 
@@ -246,6 +248,7 @@ class LastWordsReader(Port):
         self._sandboxes.close()
 
     def _carry_out(self, command: Command) -> Event:
+        """Read the end of a dead executor's stderr, and return a summary as an event."""
         assert isinstance(command, ReadLastWords)
         status = command.status
         path = f"{virtual_sandbox_path(command.framework_id, status.executor_id)}/stderr"

@@ -195,6 +195,7 @@ class MesosScheduler(Port):
     # Calls
 
     def _queue_timeout(self, _command: Command, /) -> float:
+        """Return the seconds for which a command may wait in the queue before it fails."""
         return self._limits.call_seconds
 
     def _decline_inverse(

@@ -62,9 +62,11 @@ class MasterStateReader(Port):
         self._reader.close()
 
     def _queue_timeout(self, _command: Command, /) -> float:
+        """Return the seconds for which a command may wait in the queue before it fails."""
         return self._limits.seconds
 
     def _carry_out(self, command: Command) -> Event:
+        """Read the master's maintenance schedule or its state, and return it as an event."""
         if isinstance(command, ReadMaintenance):
             machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
             return MaintenanceRead(machines=machines, wall_clock=wall_clock())

@@ -46,6 +46,7 @@ logger = get_logger(__name__)
 
 
 def _restore_sigint_handler() -> None:
+    """Remove the SIGINT handler that importing pymesos has installed."""
     # The program may have imported pymesos earlier and then set its own handler.  Keep that one.
     if signal.getsignal(signal.SIGINT) is process._handle_sigint:
         previous = process._prev_handler
@@ -247,6 +248,7 @@ class EventStream(Connection):  # type: ignore[misc]
         self._callback.process_event(event)
 
     def _rejection_message(self) -> str:
+        """Describe a response to SUBSCRIBE that is not an event stream."""
         status = self._parser.get_status_code()
         detail = "" if status != 200 else ", but not as an event stream"
         text = one_line(self._error_body)

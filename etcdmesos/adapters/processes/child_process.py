@@ -95,7 +95,7 @@ class ChildProcess:
         ).start()
 
     def do(self, job: Job) -> None:
-        """Queue `job` on the forking thread, without blocking.  Raises WorkerClosed."""
+        """Queue `job` on the thread that starts child processes.  Raises WorkerClosed."""
         self._worker.do(job)
 
     def join(self, seconds: float) -> None:
@@ -140,7 +140,10 @@ class ChildProcess:
         )
 
     def signal(self, number: int, signal_number: int) -> bool:
-        """Signal the child of run `number`.  Return False if that child is not running."""
+        """Signal the child that `run` started under `number`.
+
+        Return False if it is not running.
+        """
         with self._lock:
             process = self._process if self._run_number == number else None
             if process is not None:
@@ -162,6 +165,7 @@ class ChildProcess:
     def _fork(
         self, command: Sequence[str], output: int, variables: Mapping[str, str]
     ) -> subprocess.Popen[bytes]:
+        """Start `command` as a child that dies with this process, and writes to `output`."""
         parent = os.getpid()
 
         def die_with_the_parent() -> None:

@@ -111,6 +111,7 @@ class _TrialMember:
         )
 
     def command(self, spec: MemberSpec, data: str, key_file: str = "") -> list[str]:
+        """Return the command line that starts this test member with the data directory `data`."""
         arguments = command_line(
             spec,
             data,
@@ -149,7 +150,8 @@ def _check_command_line(member: _TrialMember) -> None:
     """Raise BadUsage if etcd rejects an option.  Only warn if it fails with the defaults too."""
     if not (problem := _startup_error(member)):
         return
-    # Is it due to the operator's options, the derived ones, or this machine?
+    # Find the cause by leaving options out: is it this machine, an option that the framework sets
+    # itself, or one of the operator's?
     if _startup_error(evolve(member, options=(), derived=MemberSettings())):
         log.warning("could not test etcd on this machine", extra={"reason": problem})
     elif without_options := _startup_error(evolve(member, options=())):
@@ -273,6 +275,7 @@ def _response_error(
                 return ""
             last_error = ""
         except (GatewayError, ValueError) as error:
+            # A starting member may not respond yet, so only a certificate error counts then.
             silent = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
             problem = "" if silent and not is_certificate_error(str(error)) else str(error)
             failing_since = failing_since if last_error else time.monotonic()
@@ -304,13 +307,17 @@ def int_option(options: Sequence[str], name: str) -> int:
 
 
 def _startup_error(member: _TrialMember) -> str:
-    """Start etcd with an unusable data directory, and return any other error, or else ""."""
+    """Return the error with which etcd rejects the member's options, or "" if it accepts them.
+
+    etcd gets an unusable data directory, so that it exits right after checking the options.
+    """
     try:
         with tempfile.TemporaryDirectory(prefix="etcd-mesos-options-") as folder:
             data = Path(folder) / "data"
             data.symlink_to(Path(folder) / "not" / "there")  # no directory can be created there
             # Retry at level warn, in case the operator's --log-level hides the error.
             for verbose in ((), ("--log-level=warn",)):
+                # The ports 1, 2 and 3 are placeholders.
                 command = member.command(member.spec(1, 2, 3), str(data))
                 if problem := _exit_error([*command, *_UNIX_SOCKET_OPTIONS, *verbose], folder):
                     return "" if str(data) in problem else problem

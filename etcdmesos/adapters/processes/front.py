@@ -58,7 +58,7 @@ class FrontProcess(Port):
         self._address = address
 
     def submit(self, command: Command, /) -> None:
-        """Start `command` without blocking."""
+        """Queue `command`, but send a signal to the front (etcd's proxy process) at once."""
         if not isinstance(command, SignalFront):
             super().submit(command)
         elif self._child.signal(command.run, command.signal):
@@ -67,13 +67,14 @@ class FrontProcess(Port):
             self._post(CommandFailed(command=command, reason="the front has already exited"))
 
     def _carry_out(self, command: Command, /) -> Event:
+        """Check or run the front, the etcd gateway or gRPC proxy to which clients connect."""
         if isinstance(command, CheckFront):
             return self._check_health(command)
         assert isinstance(command, StartFront)
         return self._run(command)
 
     def _run(self, command: StartFront) -> Event:
-        """Run the front until it exits, and return FrontExited with its last log line."""
+        """Run the front (etcd's gateway or gRPC proxy), and return an event when it exits."""
 
         def started(pid: int) -> None:
             self._post(FrontStarted(run=command.run, pid=pid))
@@ -89,6 +90,7 @@ class FrontProcess(Port):
         return FrontExited(run=command.run, wait_status=result.wait_status, said=last_line)
 
     def _check_health(self, command: CheckFront) -> Event:
+        """Request /health through the front (etcd's proxy process), and report the result."""
         url = f"http://{self._address}/health"
         try:
             with request("GET", url, limits=Limits(total=HEALTH_CHECK_TIMEOUT)) as response:

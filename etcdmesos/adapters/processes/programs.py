@@ -62,6 +62,7 @@ def supports_bump_revision(tool: Path) -> bool:
 
 
 def _restore_help(program: Path) -> str:
+    """Return the output of `program snapshot restore --help`, or "" if it cannot run."""
     try:
         return _cached_restore_help(program.absolute(), program.stat().st_ctime_ns)
     except OSError:

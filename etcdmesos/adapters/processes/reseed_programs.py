@@ -154,6 +154,7 @@ class ProgramRunner:
         results: list[ProcessExit | CannotStart] = []
 
         def wait_for_exit(seconds: float) -> str:
+            """Wait up to `seconds`, and return why etcd has exited, or "" if it still runs."""
             if not results and (result := _poll_exit(exits, seconds)) is not None:
                 results.append(result)
             return _describe_exit(results[0], last_error_in_log) if results else ""
@@ -196,6 +197,7 @@ class ProgramRunner:
         return exits
 
     def _kill(self, exits: ExitQueue) -> None:
+        """Kill the running program, and wait until `exits` reports its end."""
         deadline = time.monotonic() + STOP_TIMEOUT
         while time.monotonic() < deadline:
             # Repeat the signal, because the program may not have started yet.
@@ -206,7 +208,7 @@ class ProgramRunner:
 
 
 def _ignore_pid(_pid: int) -> None:
-    """Do nothing.  Callers only wait for the exit."""
+    """Do nothing with a started child's pid.  `ChildProcess.run` requires such a callback."""
 
 
 def _poll_exit(exits: ExitQueue, seconds: float) -> ProcessExit | CannotStart | None:

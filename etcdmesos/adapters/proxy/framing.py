@@ -37,7 +37,11 @@ class Http2Frames:
         self._goaway_sent = False
 
     def forward(self, data: bytes, *, go_away: bool) -> bytes:
-        """Return the server's next bytes.  With `go_away`, add a GOAWAY as early as is legal."""
+        """Track frame boundaries in the server's `data`, and return the bytes for the client.
+
+        With `go_away`, insert one GOAWAY frame at the first legal place, so that the client
+        reconnects.
+        """
         position = 0
         while not self._goaway_sent:
             position += self._payload_remaining
@@ -56,6 +60,7 @@ class Http2Frames:
         return data
 
     def _begin_frame(self) -> None:
+        """Parse a complete frame header: the payload's length, and whether GOAWAY may follow."""
         frame_type, flags = self._header[3:5]
         self._payload_remaining = int.from_bytes(self._header[:3])
         self._may_interrupt = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
@@ -83,7 +88,7 @@ class Http1Messages:
         return self._understood and not (self._in_message or self._line or self._body_remaining)
 
     def feed(self, data: bytes) -> None:
-        """Follow the next bytes of the connection."""
+        """Scan the connection's next bytes for message ends: parse lines, and skip bodies."""
         position = 0
         while self._understood:
             position += self._body_remaining
@@ -101,7 +106,10 @@ class Http1Messages:
             position = line_end + 1
 
     def _parse_messages(self) -> Generator[None, bytes, None]:
-        """Receive a line at each `yield`.  Raises ValueError if a message's end is unknown."""
+        """Count complete HTTP/1.1 messages, as a generator that is sent one line per `yield`.
+
+        Raises ValueError if it cannot tell where a message ends.
+        """
         while True:
             self._in_message = False
             start = _START_LINE.fullmatch((yield))
@@ -126,6 +134,7 @@ class Http1Messages:
             self.completed += 1
 
     def _parse_chunks(self) -> Generator[None, bytes, None]:
+        """Skip a chunked HTTP body.  Each `yield` receives one line."""
         while size := int((yield), 16):
             self._skip(size)
             yield  # the line break after the chunk
@@ -133,6 +142,7 @@ class Http1Messages:
             pass  # a trailer
 
     def _skip(self, length: int) -> None:
+        """Make `feed` pass over the next `length` bytes, which belong to a body."""
         if length < 0:
             raise ValueError("negative length")
         self._body_remaining = length

@@ -59,6 +59,7 @@ class MemberChecks(Functions):
         self._close_unused(0.0)
 
     def _check(self, command: CheckMember) -> MemberChecked:
+        """Check one member's health, over the connection of its last check if there is one."""
         endpoint = command.endpoint
         self._close_unused(_UNUSED_SECONDS)
         with self._lock:
@@ -91,6 +92,7 @@ class Probe:
         self._identified = False
 
     def close(self) -> None:
+        """Close the connection, and forget what was learned about the member through it."""
         self._http.close()
         self._opened.close()
         self._avoids_reads = None
@@ -155,8 +157,8 @@ class Probe:
     def _check_member_id(self, header: Mapping[str, Any] | None) -> None:
         """Raise _CheckFailed unless the expected member responds at this address.
 
-        A seed that is not announced yet, or another cluster, may have taken over the address.
-        `header` is None if etcd has denied the read.
+        Another cluster may have taken over the address, as during a reseed.  `header` is the
+        response header of a read, or None if etcd has denied the read.
         """
         if header is not None:
             member_id = int(header["member_id"])
@@ -169,6 +171,7 @@ class Probe:
 
     def _confirm_quorum(self) -> None:
         """Return once the member has applied everything that a quorum has committed."""
+        # If etcd denies and logs our reads, a linearizable member list proves the quorum instead.
         if self._avoids_reads and self._call("/v3/cluster/member/list", {"linearizable": True}):
             # Unlike the list, an empty transaction waits while the database is being defragmented.
             self._request("POST", "/v3/kv/txn", b"{}")
@@ -189,7 +192,10 @@ class Probe:
         return header
 
     def _call(self, path: str, request: Mapping[str, Any]) -> Mapping[str, Any] | None:
-        """Return the response header, or None if etcd requires a user."""
+        """POST `request` to etcd's JSON gateway, and return the `header` field of the response.
+
+        Returns None if etcd requires a login.  Raises _CheckFailed for its other errors.
+        """
         status, body = self._request("POST", path, json.dumps(request).encode())
         if status == http.client.OK:
             return dict(json.loads(body)["header"])

@@ -60,7 +60,7 @@ class ProxyMetrics(Exporter):
 
 
 def application(status: Callable[[], Status], framework: str) -> Starlette:
-    """Return the routes of the port.  `status` must not block."""
+    """Return the web application for the proxy's metrics and health.  `status` must not block."""
     exporter = ProxyMetrics(status, framework)
 
     async def metrics(request: Request) -> Response:

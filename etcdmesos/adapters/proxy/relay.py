@@ -38,9 +38,10 @@ class Relay:
         self._to_client = _Direction(server, client, self._from_server, self._move, self._ended)
 
     async def run(self, first_bytes: bytes) -> bool:
-        """Forward until either side closes.  `first_bytes` were already read from the client.
+        """Forward bytes between the client and the member, starting with `first_bytes`.
 
-        Returns True if instead the client is still connected, and needs another member.
+        Those were already read from the client.  Returns False when either side closes, and True if
+        the member was drained and the still connected client needs another one.
         """
         try:
             self._to_server.send(self._from_client(first_bytes))
@@ -60,11 +61,13 @@ class Relay:
         self._move()
 
     def _from_client(self, data: bytes) -> bytes:
+        """Note the client's protocol and where its requests end.  Return `data` unchanged."""
         self._first_bytes += data[: len(HTTP2_PREFACE) - len(self._first_bytes)]
         self._requests.feed(data)
         return data
 
     def _from_server(self, data: bytes) -> bytes:
+        """Return the member's `data` for the client, plus an HTTP/2 GOAWAY while draining."""
         self._responses.feed(data)
         # An HTTP/2 server may send its settings before the client has sent anything.
         if HTTP2_PREFACE.startswith(self._first_bytes):
@@ -73,7 +76,10 @@ class Relay:
         return data
 
     def _move(self) -> None:
-        """Move the client of a draining member, if that is possible at this moment."""
+        """Move the client off a member that is being drained, if that is safe right now.
+
+        An HTTP/2 client is sent GOAWAY.  An HTTP/1 client is detached between two requests.
+        """
         if not self._draining or self._ended.is_set() or self._to_client.blocked:
             return
         if goaway := self._from_server(b""):
@@ -137,12 +143,14 @@ class _Direction:
             self._on_sent()
 
     def _resume(self, data: bytes) -> None:
+        """Send the remaining `data` now that the destination has room, and resume reading."""
         self.stop()
         self.blocked = False
         self._loop.add_reader(self._source.fileno(), self._receive)
         self.send(data)
 
     def _receive(self) -> None:
+        """Forward one chunk from the source socket, or signal that it has closed."""
         try:
             data = self._source.recv(CHUNK_BYTES)
         except (BlockingIOError, ssl.SSLWantReadError):

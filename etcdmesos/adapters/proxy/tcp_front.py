@@ -40,6 +40,7 @@ _RESERVED_DESCRIPTORS = 128
 def connection_limit() -> int:
     """Return how many connections the limit on open files allows."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    # Each connection needs two descriptors: the client's and the member's.
     return max(1, (limit - _RESERVED_DESCRIPTORS) // 2)
 
 
@@ -81,7 +82,7 @@ class TcpFront:
         self._thread.start()
 
     def submit(self, command: Command, /) -> None:
-        """Start to apply the routes.  Returns at once."""
+        """Hand the new choice of members (routes) to the forwarding thread.  Returns at once."""
         assert isinstance(command, SetRoutes)
         self._loop.call_soon_threadsafe(self._set_routes, command.routes)
 
@@ -101,6 +102,11 @@ class TcpFront:
         await asyncio.gather(*self._clients.values(), return_exceptions=True)
 
     def _set_routes(self, routes: Routes) -> None:
+        """Apply a new choice of members.
+
+        New clients go to those in `routes.accept`.  Existing clients are moved away from those in
+        `drain`, and are disconnected from those that are not in `keep`.
+        """
         self._routes = routes
         if routes.accept:
             self._has_members.set()
@@ -109,7 +115,9 @@ class TcpFront:
         for client, (endpoint, relay) in self._connected.items():
             if endpoint in routes.drain:
                 if relay.is_encrypted:
-                    continue  # it cannot be moved, so its writes wait for a defragmentation to end
+                    # A client's own TLS hides its requests, so it cannot be moved.  Its writes wait
+                    # until the member is back from its defragmentation.
+                    continue
                 relay.drain()
             if endpoint not in routes.keep:
                 self._clients[client].cancel()
@@ -133,9 +141,11 @@ class TcpFront:
         client.close()
 
     async def _serve(self, client: socket.socket) -> None:
+        """Forward one client's connection, switching members when needed, until it ends."""
         with suppress(OSError):
             _configure(client)
             async with asyncio.timeout(self._wait_seconds):
+                # The client's protocol matters only if this proxy may have to add TLS.
                 first_bytes = await _first_bytes(client) if self._identity else b""
             while await self._forward(client, first_bytes):
                 first_bytes = await _first_bytes(client)
@@ -184,6 +194,7 @@ class TcpFront:
                 return endpoint, member
 
     def _adjust_load(self, endpoint: Endpoint, change: int) -> None:
+        """Change the count of a member's clients.  Adding Counters drops a count of zero."""
         self._load += Counter({endpoint: change})
 
     async def _connect(
@@ -215,7 +226,7 @@ class TcpFront:
 
 
 def _listen(host: str, port: int) -> socket.socket:
-    """Like etcd, prefer a name's IPv4 address, and accept IPv4 clients on `::`."""
+    """Open a listening socket.  Like etcd, prefer IPv4, and accept IPv4 clients on `::`."""
     addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     family, *_, address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
     listener = socket.create_server(

@@ -88,10 +88,10 @@ def _records_to_append(data: Path, end: LogEnd) -> Iterator[tuple[int, bytes]]:
 
 
 def _entries_undoing_removal(data: Path, end: LogEnd) -> list[wal.Entry]:
-    """Return entries that replace an uncommitted removal of this member with an empty entry.
+    """Return raft entries that overwrite an uncommitted removal of this member with a no-op.
 
-    Appending an entry truncates the log at its index, so all later entries are repeated.  Return []
-    if there is no such removal.
+    Appending an entry truncates the log at its index, so all later entries are repeated.  The
+    result is oldest first, and empty if there is no such removal.
     """
     removals = [
         e.position

@@ -42,10 +42,10 @@ _MAX_TOOL_BYTES = 512 * 1024 * 1024
 
 
 def ensure_tool(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
-    """Return the tool's path in the sandbox, and download the tool first if necessary.
+    """Return the path of the restore tool (etcdutl or etcdctl), downloading it if necessary.
 
-    Failed requests are retried for a while.  Otherwise a short outage of the server would rule out
-    this member as the seed.  Raises SandboxError, and Cancelled soon after `cancelled` is set.
+    Failed requests are retried for a while, or a short outage would keep a reseed from using this
+    member's data.  Raises SandboxError, and Cancelled soon after `cancelled` is set.
     """
     prefetched = _prefetch_path(tool, sandbox)
     path = sandbox / "reseed" / "tools" / tool.name
@@ -68,7 +68,7 @@ def ensure_tool(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
 
 
 def prefetch_tool(tool: Tool, sandbox: Path, closing: threading.Event) -> None:
-    """Download the tool before it is needed.  This may run concurrently with `ensure_tool`.
+    """Download the restore tool before it is needed.  `ensure_tool` may run at the same time.
 
     Raises SandboxError, RequestFailed, and Cancelled soon after `closing` is set.
     """
@@ -78,6 +78,7 @@ def prefetch_tool(tool: Tool, sandbox: Path, closing: threading.Event) -> None:
 
 
 def _prefetch_path(tool: Tool, sandbox: Path) -> Path:
+    """Return where the restore tool is kept if it is downloaded in advance."""
     if not tool.name.isalnum():
         raise SandboxError(f"invalid tool name: {tool.name!r}")
     return sandbox / tool.name

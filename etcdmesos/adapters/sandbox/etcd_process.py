@@ -113,6 +113,7 @@ class EtcdProcess(Port):
             self._post(CommandFailed(command=command, reason="etcd has already exited"))
 
     def _read_version(self) -> None:
+        """Store etcd's version, or else the error, which the Prepare command then raises."""
         try:
             self._version = etcd_version(self._binary)
         except CannotStart as error:
@@ -125,6 +126,7 @@ class EtcdProcess(Port):
         return self._run(command)
 
     def _prepare(self, command: Prepare) -> Event:
+        """Prepare etcd's ports and data directory, and report its version and memory limit."""
         if isinstance(self._version, CannotStart):
             raise self._version
         try:
@@ -173,7 +175,7 @@ def _wait_for_peer(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> 
 
 
 def _reseed_leftovers(sandbox: Path) -> tuple[str, ...]:
-    """Return the relative paths of the files from earlier reseeds, oldest generation first."""
+    """Return the relative paths of the snapshots and data from earlier reseeds, oldest first."""
     leftovers = (*sandbox.glob(f"{FOLDER}/*/*"), *sandbox.glob(f"{ASIDE}/*"))
     paths = sorted(str(path.relative_to(sandbox)) for path in leftovers)
     return tuple(sorted(filter(generation_of, paths), key=generation_of))
@@ -210,7 +212,10 @@ def prepare(command: Prepare, sandbox: Path) -> str:
 
 
 def _take_over(own: OwnData, sandbox: Path, directory: Path) -> None:
-    """Move the member's existing data to `directory`.  Raises CannotStart and NoSuchData."""
+    """Move the data of the member's earlier task to `directory`.
+
+    Raises CannotStart and NoSuchData.
+    """
     try:
         take_over(own, sandbox, directory)
     except (DataInUse, DataInaccessible, SandboxError) as error:

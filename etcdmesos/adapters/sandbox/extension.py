@@ -22,9 +22,9 @@ _CHANGE_LOG = "the change log"
 
 
 def bytes_needed(command: WriteExtended) -> int:
-    """Return the disk space needed to extend the snapshot.
+    """Return the disk space needed to write a snapshot plus later writes from the change log.
 
-    A result above the size limit is written a second time, without its history.
+    A result above the size limit (0 for none) is written a second time, without its history.
     """
     size = command.snapshot.size + command.order.size
     size_limit = command.order.largest
@@ -34,9 +34,9 @@ def bytes_needed(command: WriteExtended) -> int:
 def write_extended(
     command: WriteExtended, sandbox: Path, raise_if_cancelled: Callable[[], None]
 ) -> SavedSnapshot:
-    """Write a copy of the snapshot with the change log's later revisions applied.
+    """Write a copy of the member's snapshot, extended by later writes that were backed up.
 
-    Raises SandboxError and OSError.
+    The scheduler streams those writes from its change log.  Raises SandboxError and OSError.
     """
     request = command.order
     path = sandbox / command.path

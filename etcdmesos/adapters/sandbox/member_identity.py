@@ -76,6 +76,7 @@ class MemberIdentity(Port):
             self._key_fd = None
 
     def _carry_out(self, command: Command) -> Event:
+        """Install the member's certificate, report its expiry, or generate its key."""
         if isinstance(command, InstallCertificate):
             self._install(command)
             return CommandDone(command=command)
@@ -88,6 +89,7 @@ class MemberIdentity(Port):
         return KeyMade(public_key=self._public_key, key_file=f"/proc/self/fd/{self._key_fd}")
 
     def _ensure_key(self) -> None:
+        """Generate the member's private key once, in an in-memory file that etcd inherits."""
         if self._key:
             return
         from ecdsa import NIST256p, SigningKey  # slow to import, and only needed with TLS

@@ -53,14 +53,15 @@ class DataInUse(EtcdMesosError):
 
 
 def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
-    """Move the member's existing data to `target`, its data directory in this task's `sandbox`.
+    """Move the data of the member's earlier task to `target`, in this task's `sandbox`.
 
-    Raises NoSuchData, DataInaccessible, DataInUse, SandboxError or OSError.  The data then stays
-    where it was.
+    `own` says where that data was.  Raises NoSuchData, DataInaccessible, DataInUse, SandboxError or
+    OSError.  The data then stays where it was.
     """
     if _belongs_to(target, own.member_id):  # already in place on a persistent volume
         _wait_until_unused(target, None)
         return
+    # A reseed may have moved the data to another folder in this sandbox.
     if (aside := _find_set_aside(own, sandbox, target.name)) is not None:
         _wait_until_unused(target, None)
         if target.exists():  # left by a reseed that never completed
@@ -72,7 +73,8 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
     target = own_sandbox / target.relative_to(sandbox)
     old_sandbox = source.parents[1]
     _wait_until_unused(source, old_sandbox)
-    # Write the pointer before the move.  That is safe, because a search checks for the data first.
+    # First note the new location in the old sandbox, in case this task dies.  That is safe, because
+    # `find_member_data` looks for the data before it follows the note.
     write_atomically(
         old_sandbox / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644
     )
@@ -98,9 +100,9 @@ def _sandbox_path_on_agent(own: OwnData, sandbox: Path) -> Path:
 
 
 def _find_set_aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
-    """Return the member's data that a reseed has set aside in `sandbox`, or None.
+    """Return the member's former data directory that a reseed has kept in `sandbox`, or None.
 
-    If `own` has no member id, return the data that was set aside last.
+    If `own` has no member id, return the newest such directory.
     """
     candidates = (sandbox / ASIDE).glob(f"{name}-*")
     paths = sorted(candidates, key=lambda path: generation_of(path.name), reverse=True)
@@ -108,7 +110,7 @@ def _find_set_aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
 
 
 def find_member_data(own: OwnData, own_sandbox: Path, name: str) -> Path:
-    """Return the data directory of the member `name`, searching from the sandbox in `own`.
+    """Find the data directory of the member `name`, starting at its old sandbox, `own.sandbox`.
 
     `own_sandbox` is this task's sandbox on the same agent.  Raises NoSuchData, DataInaccessible and
     OSError.
@@ -125,6 +127,7 @@ def find_member_data(own: OwnData, own_sandbox: Path, name: str) -> Path:
         data = path if _belongs_to(path, own.member_id) else _find_set_aside(own, sandbox, name)
         if data is not None:
             return data
+    # The data was not found.  Rule out that it is only hidden or damaged.
     old_root = _sandboxes_root(old_sandbox)
     if old_root is not None and current_root is not None and not old_root.exists():
         raise DataInaccessible(
@@ -154,7 +157,7 @@ def _sandboxes_root(sandbox: Path) -> Path | None:
 
 
 def _follow_moves(first: Path, current_root: Path | None) -> Iterator[Path]:
-    """Yield the sandbox `first`, then each sandbox that the previous one's MOVED_FILE names."""
+    """Yield the sandbox `first`, then each sandbox to which the member's data was moved."""
     seen: set[Path] = set()
     sandbox = _in_current_work_dir(first, current_root)
     while sandbox not in seen:
@@ -178,7 +181,7 @@ def _in_current_work_dir(sandbox: Path, current_root: Path | None) -> Path:
 def _belongs_to(data: Path, member_id: str) -> bool:
     """Return whether the WAL in `data` has this member id.  An empty id matches any member.
 
-    The directory's name is not enough, because a failed seed leaves data with the same name.
+    The directory's name is not enough, because a failed reseed leaves data with the same name.
     """
     try:
         os.stat(data / "member/wal")  # a permission error must not count as missing data

@@ -31,7 +31,10 @@ _STATE_COMMIT = 3
 
 
 def known_indexes(snapshot: Path, former_data: Path) -> Iterator[int]:
-    """Yield the raft indexes of a snapshot and of the data that it replaces, if they have any."""
+    """Yield the raft index of `snapshot`, and that of the data directory that it replaces.
+
+    An index that cannot be read is skipped.
+    """
     with suppress(NotReadable, OSError), snapshot.open("rb") as database:
         index, _ = _consistent_index(database.fileno())
         yield index
@@ -68,6 +71,7 @@ def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:
     if not {wal.SNAPSHOT, wal.STATE} <= newest.keys():
         raise wal.UnreadableLog("the write-ahead log lacks a snapshot or a hard state")
     file, last = records[0]
+    # In protobuf a field's last value wins, so appending the field overrides it.
     snapshot = newest[wal.SNAPSHOT] + encoded({_LOG_SNAPSHOT_INDEX: index})
     state = newest[wal.STATE] + encoded({_STATE_COMMIT: index})
     snapshot_frame, crc = wal.encode_frame(wal.SNAPSHOT, snapshot, last.crc)

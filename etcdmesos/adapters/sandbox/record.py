@@ -45,6 +45,7 @@ class SandboxRecord:
 
     def save(self, record: ExecutorRecord, /) -> None:
         """Replace the record atomically and durably.  Raises StoreUnavailable."""
+        # While a reseed keeps etcd stopped (held), this file tells operators why.
         held = self._file.with_name(HELD_FILE)
         try:
             if record.held is not None:

@@ -111,7 +111,8 @@ class ContainerDisk:
     def require_space(self, size: int, room: Room) -> None:
         """Free `size` bytes, or raise SandboxError if they would exceed an enforced disk limit.
 
-        The caller must check separately whether the physical disk is full.
+        `room` has that limit, and the files that may be deleted.  The caller must check separately
+        whether the physical disk is full.
         """
         excess = self.free_space(size, room, all_or_nothing=True)
         if excess > 0 and self._enforced:
@@ -124,15 +125,18 @@ class ContainerDisk:
             )
 
     def fits(self, size: int, room: Room) -> bool:
-        """Delete spare snapshots as needed, and return whether that makes enough room."""
+        """Return whether `size` more bytes fit, after deleting old snapshots as needed.
+
+        `room` has the disk limit.  Its old data directories (`set_aside`) are not deleted.
+        """
         self.free_space(size, evolve(room, set_aside=()))
         return self._bytes_short(size, room.limit) <= 0
 
     def free_space(self, size: int, room: Room, *, all_or_nothing: bool = False) -> int:
-        """Delete files until `size` more bytes fit.  Return the bytes still over the limit.
+        """Delete files in `room` until `size` more bytes fit.  Return the bytes over its limit.
 
-        Spare snapshots go first.  Set-aside data is deleted only if the agent enforces the limit,
-        and with `all_or_nothing` only if that frees enough.
+        Spare snapshots go first.  Data directories from before a reseed (`set_aside`) are deleted
+        only if the agent enforces the limit, and with `all_or_nothing` only if that frees enough.
         """
         removed = []
         with self._lock:
@@ -246,13 +250,13 @@ class Reseed(Port):
         self._container_disk = ContainerDisk(post, sandbox)
 
     def submit(self, command: Command, /) -> None:
-        """Start `command` without blocking."""
+        """Queue `command` without blocking.  CancelWork takes effect at once."""
         if isinstance(command, CancelWork):
             self._cancelled.set()
             self._post(CommandDone(command=command))
             return
         if not isinstance(command, SaveSnapshot | SearchLog | FetchTool | ReadCopy):
-            # An earlier CancelWork does not apply to new work on the stopped member.
+            # All other commands can be cancelled, but not by a CancelWork that came before them.
             self._cancelled.clear()
         super().submit(command)
 
@@ -262,11 +266,12 @@ class Reseed(Port):
         self._programs.close()
 
     def _carry_out(self, command: Command) -> Event:
+        """Execute `command`, and log its start and duration.  The quick ReadCopy is not logged."""
         if isinstance(command, ReadCopy):
             return self._read_copy(command)
         kind = type(command).__name__
         started_at = time.monotonic()
-        # RemoveKept runs periodically, and the controller logs the actual deletions.
+        # RemoveKept, the cleanup of old files, runs periodically, so log it quietly.
         level = logging.DEBUG if isinstance(command, RemoveKept) else logging.INFO
         log.log(level, "begins", extra={"work": kind})
         try:
@@ -301,7 +306,10 @@ class Reseed(Port):
                 return self._remove_leftovers(command)
 
     def _read_copy(self, command: ReadCopy) -> Event:
-        """Read the cluster id, revision and members from the data directory, as far as possible."""
+        """Read the cluster id, revision and members from this member's copy of the data.
+
+        Values that cannot be read are left empty.
+        """
         data = self._sandbox / command.data_directory
         cluster_id = ""
         revision = 0
@@ -333,6 +341,7 @@ class Reseed(Port):
         """Report any v2 API data that would prevent an upgrade of etcd."""
         data = self._sandbox / command.data_directory
         try:
+            # With `v2_store`, check for what etcd 3.6 rejects.  Otherwise any v2 request counts.
             index = last_entry_rejected_by_3_6(data) if command.v2_store else last_v2_entry(data)
             if command.v2_store and not index and has_v2_keys(data):
                 return LogSearched(obstacle="its v2 store has keys")
@@ -345,6 +354,7 @@ class Reseed(Port):
     # The stopped member
 
     def _read_log(self, command: ReadLog) -> Event:
+        """Report where the stopped member's raft log ends, and its revision if readable."""
         data = self._sandbox / command.data_directory
         end = read_log_end(data)
         with suppress(UnreadableDatabase):
@@ -371,17 +381,19 @@ class Reseed(Port):
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=snapshot)
 
     def _fetch_snapshot(self, command: FetchSnapshot) -> Event:
+        """Download the snapshot of a backup that is to be restored, after making space for it."""
         self._container_disk.require_space(command.size, command.room)
         saved = download_snapshot(command, self._sandbox, self._programs.raise_if_cancelled)
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
 
     def _extend_snapshot(self, command: WriteExtended) -> Event:
-        """Apply the change log to a snapshot."""
+        """Extend a snapshot by later writes from the change log, the continuous backup."""
         # Imported here because it loads SQLite, which would slow down every member's start.
         from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
 
         if not self._container_disk.fits(bytes_needed(command), command.room):
-            # Dropping the history needs a second file.  Avoid that unless the quota requires it.
+            # A result above `largest` bytes is compacted into a second file.  Space is short, so
+            # raise that limit to etcd's quota.
             largest = max(command.order.largest, command.quota)
             command = evolve(command, order=evolve(command.order, largest=largest))
         self._container_disk.require_space(bytes_needed(command), command.room)
@@ -389,7 +401,10 @@ class Reseed(Port):
         return SnapshotExtended(snapshot=saved)
 
     def _restore_seed(self, command: RestoreSeed) -> Event:
-        """Set the member's data aside, and restore the snapshot as a single-member cluster."""
+        """Restore a snapshot as the seed: the single member from which a new cluster grows.
+
+        The member's previous data directory is kept at `command.aside`.
+        """
         snapshot = self._sandbox / command.snapshot
         data = self._sandbox / command.data_directory
         aside = self._sandbox / command.aside
@@ -406,6 +421,7 @@ class Reseed(Port):
         timeout = RESTORE_TIMEOUT + size / COPY_BYTES_PER_SECOND
         self._programs.run(tool, restore_arguments(command), timeout)
         unix_time = time.time()  # noqa: TID251 - it orders the seeds of different agents
+        # Raise the raft index above the old cluster's, or its clients may need a restart.
         try:
             raise_index(data, seed_index(unix_time, known_indexes(snapshot, aside)))
         except (EtcdMesosError, OSError) as error:
@@ -418,7 +434,7 @@ class Reseed(Port):
         return SeedRestored(generation=command.generation)
 
     def _put_back(self, command: PutBack) -> Event:
-        """Undo a seed: move its data out of the way, and put the member's original data back."""
+        """Undo a failed reseed: move the restored data away, and bring the original data back."""
         data = self._sandbox / command.data_directory
         aside = self._sandbox / command.aside
         failed = self._sandbox / command.failed
@@ -431,7 +447,7 @@ class Reseed(Port):
         return CommandDone(command=command)
 
     def _remove_leftovers(self, command: RemoveKept) -> Event:
-        """Delete the listed files, and free space for etcd's log if the disk has a limit."""
+        """Delete the listed files of earlier reseeds, and keep space free for etcd's log."""
         for path in command.paths:
             remove(self._sandbox / path)
         if command.room.limit:
@@ -450,7 +466,8 @@ def _to_saved_snapshot(saved: WrittenSnapshot, applied_index: int, path: str) ->
 
 
 def restore_arguments(command: RestoreSeed) -> tuple[str, ...]:
-    """Return the arguments for `etcdutl`, or `etcdctl` of 3.4.  Only newer releases can bump."""
+    """Return the `snapshot restore` arguments for etcdutl, or for the etcdctl of 3.4."""
+    # Only newer releases of these tools have these two options.
     bump = (f"--bump-revision={command.bump_revision}", "--mark-compacted")
     return (
         "snapshot",

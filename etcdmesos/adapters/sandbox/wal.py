@@ -237,6 +237,7 @@ def crc32c(previous: int, data: bytes) -> int:
 
 @cache
 def _crc_table() -> list[int]:
+    """Return the lookup table for CRC-32C, whose reversed polynomial is 0x82F63B78."""
     table = list(range(256))
     for _ in range(8):
         table = [crc >> 1 ^ (0x82F63B78 if crc & 1 else 0) for crc in table]

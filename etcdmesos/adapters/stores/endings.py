@@ -48,7 +48,10 @@ class StoreWithEndings:
         self._posted_origins: frozenset[str] = frozenset()
 
     def load(self) -> Record | None:
-        """Load the record, and post EndingsRead if the set of ended clusters has changed."""
+        """Load the cluster's record, and report which earlier clusters an operator has ended.
+
+        Each is identified by its origin, the ID in its backups.  Only a change is reported.
+        """
         record = self._store.load()
         self._origin = "" if record is None else origin_of(record.framework_id)
         if self._settings.backups is not None:
@@ -59,7 +62,10 @@ class StoreWithEndings:
         return record
 
     def save(self, record: Record, /) -> None:
-        """Save the record.  Note when its cluster first serves with backups, or is uninstalled."""
+        """Save the cluster's record, and update the note that says whether the cluster has ended.
+
+        The note is "open" once the cluster serves with backups, and "ended" from its uninstall on.
+        """
         self._store.save(record)
         self._origin = origin_of(record.framework_id)
         with _failure_logged():
@@ -70,10 +76,12 @@ class StoreWithEndings:
                 self._mark_ended()
 
     def delete(self) -> None:
+        """Delete the cluster's record.  The notes on which clusters have ended remain."""
         self._store.delete()
 
     def put_aside(self) -> str:
         """Archive the record, note that its cluster has ended, and return the archive's name."""
+        # `_origin` identifies the cluster, and is empty if its record could not be read.
         name = self._store.put_aside()
         # -rebuild-record also archives an unreadable record, but its cluster keeps running.
         if self._origin or self._settings.run_mode is RunMode.FORGET:
@@ -85,7 +93,10 @@ class StoreWithEndings:
         self._store.close()
 
     def drop_notes(self, marked: Collection[str]) -> None:
-        """Delete the notes of the origins that are marked at the backup target."""
+        """Delete the notes on clusters whose end is now recorded in the backup storage itself.
+
+        `marked` has their origins: the IDs that identify clusters in backups.
+        """
         with _failure_logged():
             for origin in marked:
                 self._notes.remove(origin + _OPEN)
@@ -94,16 +105,21 @@ class StoreWithEndings:
                 self._notes.dissolve()
 
     def _mark_ended(self) -> None:
-        """Mark this cluster as ended.  If its record was unreadable, mark every open cluster."""
+        """Note that an operator has ended this cluster.
+
+        If its ID (`_origin`) is unknown, note that for every cluster that still counts as running.
+        """
         for origin in self._origins_with_suffix(_OPEN):
             if self._origin in ("", origin):
                 self._replace_note(origin, _OPEN, _ENDED)
 
     def _replace_note(self, origin: str, old_suffix: str, new_suffix: str) -> None:
+        """Change the note on the cluster `origin`.  Its name's suffix says "open" or "ended"."""
         self._notes.write(origin + new_suffix, b"")
         self._notes.remove(origin + old_suffix)
 
     def _origins_with_suffix(self, suffix: str) -> frozenset[str]:
+        """Return the IDs (origins) of the clusters whose note ends in "-open" or in "-ended"."""
         names = self._notes.names()
         return frozenset(name.removesuffix(suffix) for name in names if name.endswith(suffix))
 

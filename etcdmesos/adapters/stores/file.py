@@ -78,9 +78,9 @@ class FileStore:
             ) from error
 
     def hold(self) -> None:
-        """Take the scheduler lock until `close()` or process exit.  Calling this again is harmless.
+        """Take the file lock that keeps a second scheduler out, until `close()` or process exit.
 
-        Raises BadUsage with the holder's pid if another scheduler has the lock.
+        Calling this again is harmless.  Raises BadUsage with the pid of a scheduler that has it.
         """
         if self._scheduler_lock_fd is not None:
             return
@@ -144,6 +144,7 @@ class FileStore:
         """Archive the record as the next free record-<n>.json, and return that path."""
         self._raise_if_closed()
         with self._write_lock():
+            # Do not archive a record that has changed since this store last saw it.
             if self._last_seen is not None and self._read() is not None:
                 self._require_content(self._last_seen)
             candidates = (self._folder / f"record-{n}.json" for n in itertools.count(1))
@@ -193,6 +194,7 @@ class FileStore:
             raise type(error)(f"{self._file}: {error}") from error
 
     def _replace(self, data: bytes) -> None:
+        """Replace the record's file with `data`, atomically and durably."""
         temporary = self._folder / "record.json.new"
         try:
             flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW

@@ -30,23 +30,23 @@ class HistoryStore(Protocol):
     """A folder of named pieces of data.  Each method may block, and raises StoreUnavailable."""
 
     def names(self) -> list[str]:
-        """Return the sorted names of all pieces."""
+        """Return the sorted names of all pieces (files or znodes) in this store."""
         ...
 
     def read(self, name: str) -> bytes:
-        """Return a piece's content, or b"" if it does not exist."""
+        """Return the data stored under `name`, or b"" if there is none."""
         ...
 
     def write(self, name: str, data: bytes) -> None:
-        """Create or overwrite a piece."""
+        """Store `data` under `name`, replacing any earlier data."""
         ...
 
     def remove(self, name: str) -> None:
-        """Delete a piece, if it exists."""
+        """Delete the data stored under `name`, if there is any."""
         ...
 
     def dissolve(self) -> None:
-        """Delete all pieces and their folder."""
+        """Delete everything in this store, and its folder."""
         ...
 
 
@@ -57,6 +57,7 @@ class FileHistory:
         self._folder = directory / framework_name / folder
 
     def names(self) -> list[str]:
+        """Return the sorted names of the stored files, without unfinished writes (.new)."""
         try:
             return sorted(path.name for path in self._folder.iterdir() if path.suffix != ".new")
         except FileNotFoundError:
@@ -94,7 +95,7 @@ class FileHistory:
             raise _file_error(self._folder / name, error) from error
 
     def dissolve(self) -> None:
-        """Delete all pieces and their folder."""
+        """Delete all of this store's files, and their folder."""
         for name in self.names():
             self.remove(name)
         with contextlib.suppress(OSError):
@@ -125,6 +126,7 @@ class ZooKeeperHistory:
         return b"" if data_and_stat is None else bytes(data_and_stat[0])
 
     def write(self, name: str, data: bytes) -> None:
+        """Write `data` to the znode `name`, and create that znode if it is missing."""
         znode = f"{self._folder}/{name}"
         if self._request_or_none(lambda client: client.set_async(znode, data)) is None:
             self._request_or_none(lambda client: client.create_async(znode, data, makepath=True))
@@ -133,7 +135,7 @@ class ZooKeeperHistory:
         self._request_or_none(lambda client: client.delete_async(f"{self._folder}/{name}"))
 
     def dissolve(self) -> None:
-        """Delete all pieces and their parent znode."""
+        """Delete all of this store's znodes, and their parent."""
         for name in self.names():
             self.remove(name)
         self._request_or_none(lambda client: client.delete_async(self._folder))

@@ -26,8 +26,9 @@ through any number of scheduler upgrades.
 
 
 def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
-    """Save `files` under their keys as a set, and return the other sets, newest first.
+    """Archive the programs `files` in a subfolder of `folder`, so that a rollout can be undone.
 
+    Deletes the oldest such sets of programs, and returns the other earlier ones, newest first.
     Raises Unavailable when `folder` cannot be written to.
     """
     try:
@@ -54,7 +55,10 @@ def archive_programs(folder: Path, files: Mapping[str, Path]) -> list[Path]:
 
 
 def _to_keep(sets: list[Path]) -> list[Path]:
-    """Return the newest sets, plus the newest set of each recent etcd.  `sets` is newest first."""
+    """Return which `sets`, folders of archived programs sorted newest first, are to be kept.
+
+    Those are the newest few, plus the newest one for each of the last few etcd binaries.
+    """
     if len(sets) <= SETS_TO_KEEP:
         return sets  # avoids hashing each etcd at every start
     newest_by_etcd = dict[str, Path]()
@@ -65,6 +69,7 @@ def _to_keep(sets: list[Path]) -> list[Path]:
 
 
 def _set_name(files: Mapping[str, Path]) -> str:
+    """Return the folder name for a set of programs: a hash of their names and contents."""
     digest = hashlib.sha256()
     for name, path in sorted(files.items()):
         digest.update(f"{name} {_sha256(path)}\n".encode())
@@ -72,7 +77,7 @@ def _set_name(files: Mapping[str, Path]) -> str:
 
 
 def _etcd_hash(folder: Path) -> str:
-    """Return the hash of the set's etcd, or "" if the file was deleted."""
+    """Return the SHA-256 of the etcd binary in `folder`, or "" if it was deleted."""
     etcd = folder / "etcd"
     return _sha256(etcd) if etcd.is_file() else ""
 

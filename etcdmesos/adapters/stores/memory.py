@@ -82,6 +82,7 @@ class MemoryStore:
             raise SaveConflict("the record was changed by another process: it has to be read again")
 
     def _empty(self) -> None:
+        """Remove the record from the shared backend.  The caller holds the backend's lock."""
         self._place.data = None
         self._place.version += 1
         self._seen = self._place.version

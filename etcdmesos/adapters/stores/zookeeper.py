@@ -150,6 +150,7 @@ class ZooKeeperStore:
         id_exists = id_changed and self._exists(self._framework_id_path)
 
         def write(transaction: TransactionRequest) -> None:
+            """Add the operations that store the record, and its framework ID if that is new."""
             if expected is None:
                 # Create it empty, because only set_data returns the stat that the next save needs.
                 transaction.create(self._record_path, acl=acl)
@@ -161,6 +162,7 @@ class ZooKeeperStore:
             elif id_changed:
                 transaction.create(self._framework_id_path, framework_id, acl=acl)
 
+        # For a new record, skip the result of `create`, so that the new stat comes first.
         results = (
             self._commit(write)[1:]
             if expected is None
@@ -180,6 +182,7 @@ class ZooKeeperStore:
             parent = parent.rpartition("/")[0]
 
         def dry_run(transaction: TransactionRequest) -> None:
+            """Add the writes that a save needs, with an impossible version so that all abort."""
             transaction.create(f"{parent}/etcd-mesos-check", acl=self._session.acl)
             if record_exists:
                 transaction.set_data(self._record_path, b"", version=_NO_SUCH_VERSION)
@@ -244,7 +247,10 @@ class ZooKeeperStore:
         )
 
     def _before_write(self, step: Callable[[], Any]) -> Any:
-        """Run a step that cannot change the record, so that any failure is StoreUnavailable."""
+        """Run a ZooKeeper request that precedes a write, and raise failures as StoreUnavailable.
+
+        That error promises that the cluster's record is unchanged.
+        """
         try:
             return step()
         except (AnswerLost, NotConnected, KazooException) as error:
@@ -261,6 +267,8 @@ class ZooKeeperStore:
 
         Set `removes` if they delete the record.  Raises as `save` does.
         """
+        # A pin is a temporary child znode.  The transaction deletes it, and so fails if the record
+        # was deleted and recreated meanwhile, which its version alone would not show.
         with self._pinned() as own_pins:
             children, stat = self._request_on_record(
                 lambda client: client.get_children_async(self._record_path, include_data=True)
@@ -274,6 +282,7 @@ class ZooKeeperStore:
             pins = own_pins | all_pins if removes else own_pins
 
             def unpin_and_fill(transaction: TransactionRequest) -> None:
+                """Delete the writers' marker znodes (pins), then add the caller's operations."""
                 for pin in pins:
                     transaction.delete(pin)
                 fill(transaction)
@@ -305,7 +314,7 @@ class ZooKeeperStore:
         try:
             return self._session.ask(request)
         except NodeExistsError:
-            return None  # reuse the pin that an earlier write left
+            return None  # an earlier write left its marker znode (pin), so reuse that
         except NoNodeError as error:
             raise self._conflict() from error
         except (AnswerLost, NotConnected, KazooException) as error:
@@ -394,7 +403,7 @@ class RecordGuard:
         self._watcher.start()
 
     def forward_election_event(self, event: Event) -> None:
-        """Post an election event, and track whether this scheduler is the active one."""
+        """Pass on an event of the schedulers' leader election, and note whether this one leads."""
         self._post(event)
         if isinstance(event, LeadershipGained | LeadershipLost):
             self._is_leader = isinstance(event, LeadershipGained)

@@ -315,6 +315,7 @@ class ZooKeeperSession:
         """
 
         def request(client: KazooClient) -> Any:
+            """Commit a transaction that changes nothing: the version -1 matches any version."""
             transaction = client.transaction()
             transaction.check("/", -1)
             return transaction.commit_async()
@@ -380,6 +381,7 @@ def report_granted_timeouts(client: KazooClient, on_granted: Callable[[float], N
     invoke = connection._invoke
 
     def invoke_and_report(timeout: float, request: Any, *args: Any, **kwargs: Any) -> Any:
+        """Send kazoo's request, and report the granted session timeout after a handshake."""
         response = invoke(timeout, request, *args, **kwargs)
         if isinstance(request, Connect):
             granted_ms = response[0].time_out
@@ -424,6 +426,7 @@ def reset_zxid_when_refused(client: KazooClient) -> None:
     refused_since = None
 
     def invoke_and_track_refusals(timeout: float, request: Any, *args: Any, **kwargs: Any) -> Any:
+        """Send kazoo's request.  Reset the zxid once handshakes have failed for too long."""
         nonlocal refused_since
         if not isinstance(request, Connect):
             return invoke(timeout, request, *args, **kwargs)

@@ -37,17 +37,18 @@ class ContenderWatch:
         self._watcher.close(_CLOSE_SECONDS)
 
     def _refresh(self) -> float:
-        """Post the contenders if they have changed.  Return the seconds until the next refresh."""
+        """Post the list of running schedulers if it changed.  Return the seconds to wait."""
         try:
             contenders = tuple(self._read_contenders())
         except (AnswerLost, NotConnected, KazooException):
-            contenders = ()  # the election reports the cause
+            contenders = ()  # the Election class logs such errors
         if contenders != self._posted:
             self._posted = contenders
             self._post(SchedulersSeen(schedulers=contenders))
         return _REFRESH_SECONDS if contenders else _RETRY_SECONDS
 
     def _read_contenders(self) -> Iterator[Contender]:
+        """Yield the schedulers that take part in the leader election, and watch for changes."""
         listing = methodcaller("get_children_async", self._path, watch=self._watcher.wake)
         for name in election_queue(self._session.ask(listing)):
             with suppress(NoNodeError):

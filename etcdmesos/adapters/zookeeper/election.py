@@ -64,13 +64,13 @@ class Election:
         self._watcher = WatcherThread("zookeeper-election", session, self._poll)
 
     def start(self) -> None:
-        """Join the election in the background."""
+        """Join the schedulers' leader election in the background."""
         self._watcher.start()
 
     def close(self) -> None:
-        """Stop posting events, within 2 s.
+        """Stop following the schedulers' leader election, within 2 s.
 
-        The scheduler leaves the queue when its session ends.
+        This scheduler's znode remains until its ZooKeeper session ends.
         """
         self._watcher.close(_CLOSE_SECONDS)
 
@@ -95,9 +95,9 @@ class Election:
             )
 
     def _poll(self) -> float:
-        """Run one round of the election rules, and return the seconds until the next round.
+        """Run one round of the schedulers' leader election.  Return the seconds until the next.
 
-        The rules are a generator that yields ZooKeeper requests, and receives their results.
+        Its rules are a generator that yields ZooKeeper requests, and receives their results.
         """
         previous_error = self._rules.last_error
         requests = self._rules.poll()
@@ -121,6 +121,7 @@ class Election:
         return pause
 
     def _execute(self, request: rules.ElectionRequest) -> Any:
+        """Send one request of the leader election's rules to ZooKeeper, and return the result."""
         match request:
             case rules.ListContenders(seconds=seconds):
                 return self._list_contenders(seconds)
@@ -135,6 +136,7 @@ class Election:
                 return self._join_queue()
 
     def _list_contenders(self, seconds: float) -> list[str]:
+        """Return the names of all schedulers' election znodes, and watch for changes."""
         try:
             names: list[str] = self._session.ask(
                 lambda client: client.get_children_async(self._path, watch=self._watcher.wake),
@@ -146,6 +148,7 @@ class Election:
         return names
 
     def _read_scheduler_name(self, name: str, seconds: float) -> str | None:
+        """Describe the scheduler that owns the znode `name`, or return None if that is gone."""
         try:
             data, _ = self._session.ask(
                 lambda client: client.get_async(f"{self._path}/{name}"), seconds=seconds
@@ -155,6 +158,7 @@ class Election:
         return str(Contender.from_bytes(data) or "an unknown scheduler")
 
     def _join_queue(self) -> None:
+        """Enter the schedulers' leader election, by creating a sequential ephemeral znode."""
         prefix = f"{self._path}/{self._znode_prefix}"
         data = self._contender.to_bytes()
         try:
