@@ -12,7 +12,10 @@ from etcdmesos.cluster.state.settings import RunMode
 
 
 def plan_record_archiving(context: Context) -> Context:
-    """Archive a record that is unreadable or whose framework is gone, if the operator asked."""
+    """Rename the scheduler's stored record, so that a new record can take its place.
+
+    This happens only at the operator's request, if the record is unreadable or its framework gone.
+    """
     model = context.model
     if not model.leadership.held:
         return context

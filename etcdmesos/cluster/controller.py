@@ -125,12 +125,12 @@ def pause_ended(context: Context) -> bool:
 
 
 def closing_or_closed(context: Context) -> bool:
-    """Return whether the operator has closed the cluster to writes, or that is being changed."""
+    """Return whether the cluster is read-only for a move, or is entering or leaving that state."""
     return in_progress(context.model, Operation.CLOSURE, context.now)
 
 
 def cluster_is_open(context: Context) -> bool:
-    """Return whether the cluster is neither closed to writes, nor being closed or reopened."""
+    """Return whether the cluster is neither read-only for a move, nor changing to or from that."""
     return not closing_or_closed(context)
 
 
@@ -159,7 +159,7 @@ def all_members_lost(context: Context) -> bool:
     if seed_of(model.record) is not None:
         return False  # A member has been chosen to start a new cluster.
     restart = next_restart(model, now)
-    # Absent members were already waited for before a restore was deferred.
+    # Wait for absent members, unless a restore was postponed: they had their time before that.
     if model.record.deferred_restore is None and members_awaited(model, now):
         return False
     can_restart_with_data = restart is not None and not restart.member.data_gone
@@ -183,7 +183,7 @@ def cluster_is_unhealthy(context: Context) -> bool:
 
 
 def served_but_incomplete(context: Context) -> bool:
-    """Return whether a new cluster has served clients, and should stop waiting to be healthy.
+    """Return whether a new cluster has served clients, but its bootstrap should wait no longer.
 
     That is the case if a member has exited, the target size has grown, or the join timeout is over.
     """

@@ -33,9 +33,10 @@ def describe_data_locations(record: Record, members: Iterable[Member]) -> tuple[
 def replace_cluster(
     context: Context, seed: Member, generation: int, **record_changes: Any
 ) -> Context:
-    """Replace the cluster with the new one of `generation`, whose only member is `seed`.
+    """Finish a reseed or restore: record the new cluster, whose only member is `seed`.
 
-    `record_changes` are other fields of the record to change in the same write.
+    Observations of the old cluster are reset.  `record_changes` are other fields of the record to
+    change in the same write.
     """
     model = context.model
     view = model.member_view(seed.name)

@@ -121,7 +121,7 @@ class Election:
     """The last LeaderSeen event named this scheduler."""
 
     def poll(self) -> RequestGenerator[float]:
-        """Poll the queue once, post what changed, and return the seconds until the next poll."""
+        """Poll the schedulers' election, post changes, and return the seconds to the next poll."""
         started_at = self._clock()
         # Check this before any request: the process may have been stalled since the last poll.
         self._lose_leadership_if_expired(started_at)
@@ -138,7 +138,10 @@ class Election:
         return 0.0 if repeat_now else self._poll_delay()
 
     def _poll_delay(self) -> float:
-        """Return the seconds until the next poll, which is no later than leadership expires."""
+        """Return the seconds until ZooKeeper is polled again.
+
+        A leader polls before it could expire.
+        """
         interval = self._timeout() / _POLLS_PER_SESSION_TIMEOUT
         if self._leading_session is None:
             return interval
@@ -160,7 +163,7 @@ class Election:
         return max(0.0, min(timeout, self._leadership_deadline - self._clock()))
 
     def _check_queue(self, started_at: float) -> RequestGenerator[bool]:
-        """Join the queue if necessary, and see who leads.  Return whether to poll again at once."""
+        """Join the election's znode queue, see who leads, and return whether to repeat at once."""
         names: list[str] = yield ListContenders(self._request_timeout())
         queue = election_queue(names)
         candidates = [name for name in queue if name.startswith(self._name)]

@@ -24,7 +24,10 @@ MemberEvent = Literal[
 
 
 def advance_member(member: Member, event: MemberEvent) -> Member:
-    """Return `member` in the step after `event`.  Raises IllegalEvent if the chart forbids that."""
+    """Return `member` at the life cycle step that follows `event`.
+
+    Raises IllegalEvent if none does.
+    """
     fired = MEMBER.fire(member.step.value, event, member)
     return evolve(fired.context, step=Step(fired.state))
 

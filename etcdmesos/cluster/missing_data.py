@@ -56,15 +56,15 @@ def record_data_not_found(context: Context, member: Member) -> Context:
 
 
 def record_data_reappeared(context: Context) -> Context:
-    """Record that a member's missing data has reappeared, and search for the others' data now."""
+    """Record that a member's missing data has reappeared, and check the others' disks again now."""
     names = [member.name for member in context.model.record.members]
     return _look_now(context, names).update(member_returned_at=context.now)
 
 
 def look_again_after_agent_change(context: Context, affected: Callable[[Member], bool]) -> Context:
-    """Search again for the missing data of the `affected` members, whose agent left or restarted.
+    """Look again for the missing data of the `affected` members, whose agent left or restarted.
 
-    Their restart backoff is reset, so the search uses the agent's next offer.
+    Looking means launching a task there.  The restart backoff is reset, so the next offer is used.
     """
     names = [
         member.name for member in _members_with_missing_data(context.model) if affected(member)
@@ -75,27 +75,30 @@ def look_again_after_agent_change(context: Context, affected: Callable[[Member],
 
 
 def look_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
-    """Search for members' missing data at once, if `blocker` says that a search is awaited."""
+    """Check the members' disks for their missing data at once, if `blocker` waits for that."""
     if blocker is None or blocker.code is not Code.LOOKING_FOR_DATA:
         return context
     return _look_now(context, blocker.about["members"])
 
 
 def _look_now(context: Context, names: Collection[str]) -> Context:
-    """Discard the result of the last search for the data of `names`, and search again now."""
+    """Forget that the data of the members `names` was just missed, and check their disks now."""
     return _reschedule_looks(context, names, context.now)
 
 
 def stop_waiting_for_data(context: Context, names: Collection[str]) -> Context:
     """Keep looking for the data of members that were declared dead, but do not wait for it."""
-    # A due time of -inf tells the safety gate not to wait for the search.
+    # A due time of -inf means that recovery need not wait for the next look at their disks.
     context = _reschedule_looks(context, names, due_by=-math.inf)
     # Also end the wait that starts whenever another member's data turns up.
     return context.update(member_returned_at=-math.inf)
 
 
 def _reschedule_looks(context: Context, names: Collection[str], due_by: float) -> Context:
-    """Discard the result of the last search for the data of `names`; search again by `due_by`."""
+    """Check the disks of the members `names` for their missing data again by the time `due_by`.
+
+    The last "not found" result no longer counts.
+    """
     model = context.model
     searches = dict(model.data_searches)
     for member in _members_with_missing_data(model):

@@ -105,7 +105,11 @@ def _hold_deadline(model: Model, offer_id: str) -> float:
 
 
 def _record_unusable_agents(context: Context, placing: bool, staying: list[Member]) -> Context:
-    """Remember which agents' offers do not fit a new member, and why, before they are declined."""
+    """Remember which agents' offers do not fit a new member, and why, before they are declined.
+
+    `placing` says whether a new member needs an offer.  `staying` are the members not being
+    replaced.
+    """
     crowded = _crowded_agents(context.model) if placing else {}
     ruled_out = _ruled_out_agents(context, staying, crowded) if placing else {}
     search = context.model.offer_search
@@ -149,7 +153,7 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     to_decline = tuple(dict.fromkeys([*due_retries, *unusable, *overdue]))
     if not to_decline:
         return context
-    # Once this scheduler has recovered, it may need these agents for volumes or leftovers.
+    # Once this scheduler is ready, it may need these agents for the data of former members.
     needed_soon = model.record.uninstalling or model.record.volumes_left or model.record.leftovers
     refuse_seconds = (
         SHORT_REFUSAL_SECONDS if needed_soon and model.phase == "recovering" else settings.refuse

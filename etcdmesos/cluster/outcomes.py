@@ -316,7 +316,7 @@ def _handle_record_removal_failure(context: Context, _command: c.Command) -> Con
 
 
 def _set_operator_task_error(context: Context) -> Context:
-    """Keep the command's error as the reason why an uninstall or archiving waits, or clear it."""
+    """Store for the status why uninstalling or archiving the record failed, or clear that error."""
     view = evolve(context.model.operator_task, failure=_error_message(context))
     return context.update(operator_task=view)
 

@@ -6,7 +6,10 @@ from etcdmesos.cluster.state.model import Context
 
 
 def end_pause(context: Context) -> Context:
-    """Remove the pause from the record.  Timeouts of members that failed during it start now."""
+    """End the operator's pause of the scheduler.
+
+    Timeouts of members that failed start only now.
+    """
     return context.update_record(pause=None).update(disconnected_since={})
 
 

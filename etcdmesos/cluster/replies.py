@@ -32,7 +32,7 @@ def refused(context: Context, blocker: Reason) -> Context:
 
 
 def refuse(context: Context) -> Context:
-    """Answer that the chart does not allow this request in the current phase."""
+    """Refuse the operator's request, because the state chart forbids it in the current phase."""
     model = context.model
     request = event_of(context, OperatorAsked)
     blocker = request_blocker(model) or phase_blocker(model.phase, type(request))

@@ -25,14 +25,15 @@ def max_snapshot_bytes(model: Model) -> int:
 
 
 def backup_command_in_progress(model: Model) -> bool:
-    """Return whether a command to check or publish a backup is in progress."""
+    """Return whether a backup is being verified, or being prepared for a member to download."""
     return model.under_way(CheckBackup, PublishSnapshot) is not None
 
 
 def publish_snapshot(context: Context, point: RestorePoint, deadline: float) -> Context:
-    """Request a download URL for `point` that lasts until `deadline`, unless there already is one.
+    """Request a URL, valid until `deadline`, from which a member downloads the backup `point`.
 
-    A URL stops working when its scheduler exits, so a new scheduler requests its own.
+    Nothing is done if there is one.  A URL stops working when its scheduler exits, so a new
+    scheduler requests its own.
     """
     view = context.model.restore_view
     if backup_command_in_progress(context.model) or view.url:
@@ -46,7 +47,7 @@ def publish_snapshot(context: Context, point: RestorePoint, deadline: float) -> 
 
 
 def revoke_download_url(context: Context) -> Context:
-    """Revoke the download URL, if there is one."""
+    """Revoke the temporary URL from which a member downloads the data to restore, if any."""
     if not context.model.restore_view.url:
         return context
     view = evolve(context.model.restore_view, url="")

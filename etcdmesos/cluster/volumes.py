@@ -60,7 +60,7 @@ def retire_volumes(
         and member.tasks
         and member.name not in already_recorded
         # Skip members that a rebuild of the record found on no agent.  Their volumes are unread,
-        # and become leftovers when an agent offers them.
+        # and are kept for reading when an agent offers them.
         and not member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
     ]
     return context.update(record=_with_left_volumes(record, unneeded)) if unneeded else context
@@ -221,7 +221,7 @@ def _check_for_gone_agents(context: Context) -> Context:
 
 
 def _destroy_offered(context: Context, offer: Offer) -> Context:
-    """Use `offer` to destroy the volumes and reservations in it that the gate releases."""
+    """Use `offer` to destroy those former members' volumes and reservations that may safely go."""
     released = gate.release_resources(context, offer)
     if released is None:
         return context

@@ -30,6 +30,7 @@ def _to_float(number: float) -> float:
 
 
 def _to_tuple(values: Iterable[str]) -> tuple[str, ...]:
+    """Wrap `tuple` as an attrs converter, because attrs is slow to read a builtin's signature."""
     return tuple(values)
 
 
@@ -222,7 +223,7 @@ def generation_of(path: str) -> int:
 
 
 def oldest_to_keep(paths: Iterable[str]) -> int:
-    """Return the oldest generation whose files must be kept, or 0 if all must be kept.
+    """Return the number (generation) of the oldest reseed whose files must stay, or 0 for all.
 
     `paths` are files that reseeds left.  The newest GENERATIONS_KEPT generations keep their files.
     """

@@ -33,17 +33,20 @@ class ProxyReport:
 
 
 def as_word(text: str) -> str:
-    """Return `text` in the form that `decode` accepts for a host, an address or a version."""
+    """Return `text` as one short word of visible ASCII, as a proxy's report header requires."""
     return _NOT_VISIBLE_ASCII.sub("?", text[:MAX_WORD_LENGTH]) or "?"
 
 
 def encode(report: ProxyReport) -> str:
-    """Return the value of the header, which is JSON in ASCII."""
+    """Return a proxy's `report` as the value of an HTTP header, which is JSON in ASCII."""
     return json.dumps(asdict(report))
 
 
 def decode(header: str) -> ProxyReport | None:
-    """Parse the header, or return None if it is malformed.  Unknown fields are ignored."""
+    """Parse the HTTP header in which a proxy describes itself, or return None if it is malformed.
+
+    Unknown fields are ignored.
+    """
     if len(header) > MAX_HEADER_LENGTH:
         return None
     try:

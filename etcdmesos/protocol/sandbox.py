@@ -16,7 +16,7 @@ A scheduler may know only the older sandbox.
 
 
 def lacks_data(entries: Collection[str]) -> bool:
-    """Return whether an executor would find no data through a sandbox with these entries.
+    """Return whether a sandbox with these file names has neither etcd data nor a pointer to it.
 
     An empty list proves nothing, because an agent also sends it for a folder that it cannot read.
     """

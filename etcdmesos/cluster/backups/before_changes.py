@@ -94,7 +94,10 @@ def reset_backup_wait(context: Context) -> Context:
 
 
 def _backup_is_likely(model: Model, state: Assessment, now: float) -> bool:
-    """Return whether the target is readable, the last backup did not fail, and a member is fit."""
+    """Return whether a backup would probably succeed now.
+
+    That takes a readable backup target, no failure of the last backup, and a member to back up.
+    """
     view = model.backups
     target_readable = model.settings.backups is not None and view.catalogue is not None
     return (

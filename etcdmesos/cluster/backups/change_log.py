@@ -61,7 +61,7 @@ def _plan_follower(context: Context) -> Context:
 
 
 def _plan_saving_hash(context: Context) -> Context:
-    """Store the data hash on which a majority last agreed, so that a drill can check the log.
+    """Store the majority's last data hash with the change log, for test restores to compare with.
 
     The hash of a single member is not stored, because it could not prove that the log is wrong.
     """
@@ -100,18 +100,18 @@ def forward_to_follower(context: Context, _command: Command | None = None) -> Co
 def _note_caught_up(context: Context) -> Context:
     """Remember that the change log's watch has reached a serving member's newest revision.
 
-    The scheduler's epoch and the cluster ID are stored, so that a failover or reseed invalidates
-    it.
+    This is noted with the scheduler's epoch and the cluster ID, so it no longer counts after a
+    failover or a reseed.
     """
     model = context.model
     follower = model.follower
-    in_memory = follower.tail
+    buffered_changes = follower.tail
     member = follower.situation.member
-    if in_memory is None or member is None:
+    if buffered_changes is None or member is None:
         return context
     if not follower.situation.serving or not model.may_change_record:
         return context
-    if follower.cluster_id != model.record.cluster_id or in_memory.last < member.revision:
+    if follower.cluster_id != model.record.cluster_id or buffered_changes.last < member.revision:
         return context
     return context.update(follower_caught_up_in=(model.record.epoch, follower.cluster_id))
 

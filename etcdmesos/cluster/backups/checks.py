@@ -74,18 +74,25 @@ def plan_checks(context: Context) -> Context:
 
 
 def _check_must_wait(model: Model, now: float) -> bool:
-    """Return whether checking the backups must wait: the target is busy, or the cluster down.
+    """Return whether checking the backups must wait: their storage is busy, or etcd is down.
 
-    It also waits until log segments that may come from a corrupt member are marked at the target.
+    It also waits while log segments that may come from a corrupt member have yet to be marked so.
     """
     busy = model.under_way(CheckRestorable, ListLogs, ReadCatalogue, DeleteBackup)
-    opening = model.follower.under_way(OpenLog)
-    return bool(busy or opening or model.record.suspect_logs) or not assess(model, now).serving
+    opening_log_folder = model.follower.under_way(OpenLog)
+    return (
+        bool(busy or opening_log_folder or model.record.suspect_logs)
+        or not assess(model, now).serving
+    )
 
 
 def handle_restorable_checked(context: Context) -> Context:
-    """Apply a check of the stored backups, unless this scheduler has changed them meanwhile."""
+    """Handle the result of checking that the stored backups can be restored.
+
+    The result is ignored if this scheduler has changed the backups during the check.
+    """
     event = event_of(context, RestorableChecked)
+    # `context.ended` is the command that this event answers.
     check = context.ended
     model = context.model
     known_catalogue = model.backups.catalogue

@@ -30,7 +30,7 @@ MAX_RETRY_SECONDS = 3600.0
 
 
 def plan_drills(context: Context) -> Context:
-    """Store the last drill's result at the target, or start the next drill if it is due."""
+    """Store the result of the last drill (a test restore), or start the next drill if it is due."""
     model, view = context.model, context.model.drills
     settings = model.settings.backups
     if settings is None or not settings.drill_interval or model.backups.catalogue is None:
@@ -56,10 +56,10 @@ def _backup_to_drill(model: Model) -> Manifest | None:
 
 
 def _next_drill_at(model: Model, interval: float, now: float) -> float:
-    """Return when the next drill is due.
+    """Return when the next drill, a test restore of a backup, is due.
 
-    It is due now if the last drill found a fault, or if no backup of the current generation has had
-    a drill.  Otherwise it is due one interval after the last drill.
+    It is due now if the last drill found a fault, or if none has run since the cluster was created,
+    reseeded or restored.  Otherwise it is due one interval after the last drill.
     """
     last = last_drill(model)
     if last is None or not last.flawless or generation_in(last.backup) != model.record.generation:
@@ -70,12 +70,12 @@ def _next_drill_at(model: Model, interval: float, now: float) -> float:
 
 
 def last_drill(model: Model) -> Drill | None:
-    """Return the result of this framework's latest restore drill, by backup order, or None."""
+    """Return the result of the test restore of the newest backup that has had one, or None."""
     return installation(model).last_drill
 
 
 def handle_backup_drilled(context: Context) -> Context:
-    """Apply the result of a drill, and request a new backup after the first failure in a row.
+    """Handle the result of a drill (a test restore).  At its first failure, request a new backup.
 
     If the backup itself was bad, another member is preferred for the next one.  If replaying the
     change log gave another hash than the members had, save that restores must skip that log.
@@ -101,7 +101,7 @@ def handle_backup_drilled(context: Context) -> Context:
 
 
 def handle_drill_outcome(context: Context, command: Command) -> Context:
-    """Remember that a drill's result was stored, or schedule a retry if a drill could not run."""
+    """Remember that a test restore's result was stored, or retry one that could not be run."""
     view, backups = context.model.drills, context.model.backups
     if isinstance(command, SaveDrill):
         if not isinstance(context.event, CommandDone):
@@ -117,7 +117,7 @@ def handle_drill_outcome(context: Context, command: Command) -> Context:
 
 
 def drill_problem(model: Model) -> Reason | None:
-    """Return a reason if the last drill failed or could not be run, or else None."""
+    """Return a reason if the last test restore of a backup failed or could not run, or None."""
     if (last := last_drill(model)) is not None and not last.passed:
         good_backup = installation(model).last_passed
         return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=good_backup)

@@ -44,12 +44,15 @@ def find_unended_timelines(context: Context) -> Context:
 
 
 def handle_endings_read(context: Context) -> Context:
-    """Remember the IDs (as hashes) of earlier frameworks that were uninstalled or forgotten."""
+    """Remember which earlier frameworks the backup target marks as uninstalled, by ID hash."""
     return _update_endings(context, ended_origins=event_of(context, e.EndingsRead).origins)
 
 
 def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Context:
-    """Remember that an uninstall marker was stored.  After a failure, the planners ask again."""
+    """Remember that a framework is now marked as uninstalled at the backup target.
+
+    A failure needs no handling, because the command is sent again.
+    """
     assert isinstance(command, MarkUninstalled)
     if not isinstance(context.event, e.CommandDone):
         return context
@@ -82,7 +85,7 @@ def look_for_timelines(context: Context) -> Context:
 
 
 def plan_endings(context: Context) -> Context:
-    """Save the backups that block a bootstrap, because their cluster may have been lost.
+    """Save the backups that forbid starting an empty cluster, as theirs may have been lost.
 
     `unended` has the newest backup of each cluster that was neither uninstalled nor replaced.  If
     the operator has abandoned such a cluster, mark it as uninstalled at the backup target.
@@ -99,9 +102,9 @@ def plan_endings(context: Context) -> Context:
 
 
 def end_own_timeline(context: Context) -> tuple[Context, bool]:
-    """Mark this framework as uninstalled at the target, and return whether to wait for that.
+    """Mark this framework as uninstalled at the backup target; return whether to wait for that.
 
-    Without the marker, its backups would block the next cluster of this name.
+    Without the marker, its series of backups (timeline) would block the next cluster of this name.
     """
     model = context.model
     if model.settings.backups is None or not model.record.framework_id:
@@ -121,4 +124,5 @@ def _mark_uninstalled(context: Context, origin: str) -> Context:
 
 
 def _update_endings(context: Context, **changes: Any) -> Context:
+    """Apply `changes` to what is known about which clusters of this name were uninstalled."""
     return context.update(endings=evolve(context.model.endings, **changes))

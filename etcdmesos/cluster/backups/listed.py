@@ -17,7 +17,7 @@ from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Put a new list of backups into the model, and drop references to backups that it lacks.
 
-    The result of this scheduler's last drill is added, because the target may not have it yet.
+    The result of the last test restore (drill) is added, because it may not be stored yet.
     """
     model = context.model
     names = {backup.name for backup in catalogue.backups}

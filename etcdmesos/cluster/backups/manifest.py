@@ -57,20 +57,18 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
 
 
 def _backup_purpose(model: Model, run: BackupRun) -> str:
-    """Return the purpose of the backup `run`, for the manifest's `reason`.
-
-    Return "" if another field gives the purpose: `survivor` (taken without quorum) or
-    `before_restore` (of some keys).  If a pending restore requested a backup before this one began,
-    the purpose is to undo that restore.
-    """
+    """Return why the backup `run` is taken, for the manifest's `reason`."""
     reseed = model.record.reseed
+    # The backup saves the data that a restore is about to replace.
     if run.is_undo and reseed is not None and reseed.point is not None:
         return _undo_purpose(model, reseed.point)
     if run.survivor or run.before_restore:
+        # The manifest has its own fields for "taken without quorum" and "before restoring keys".
         return ""
     restore = model.pending_rollback()
     if restore and restore.point is not None and restore.undo_requested_at is not None:
         began_at = model.backups.upload_prepared_at
+        # A backup that began after a pending restore asked for one serves to undo that restore.
         if began_at is not None and began_at >= restore.undo_requested_at:
             return _undo_purpose(model, restore.point)
     return run.reason or purpose.SCHEDULED
@@ -96,7 +94,10 @@ def _unchanged_from(record: Record, revision: int) -> int:
 
 
 def _branch(record: Record, generation: int) -> Branch | None:
-    """Return the reseed or restore that began `generation`, or None if the record has none."""
+    """Describe the reseed or restore at which `generation` branched off the earlier history.
+
+    Return None if the record has none.
+    """
     for recovery in record.recoveries:
         if recovery.generation == generation:
             return Branch(

@@ -54,7 +54,7 @@ def handle_catalogue_read(context: Context) -> Context:
 
 
 def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
-    """Return whether `catalogue` has just lost the newest backup while the cluster is down.
+    """Return whether the cluster is down, and this new list of backups lacks the newest backup.
 
     The caller then keeps the earlier list of backups.  A reseed needs that list to notice that a
     backup has newer data than any surviving member.
@@ -83,7 +83,7 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
 
 
 def handle_upload_prepared(context: Context) -> Context:
-    """Start the sending stage once the target is ready, or abandon an upload that is not needed."""
+    """Start sending the snapshot now that its upload is prepared, unless no backup waits for it."""
     event = event_of(context, e.UploadPrepared)
     run = context.model.backups.run
     if run is None or run.stage is not BackupStage.OPENING:
@@ -113,6 +113,7 @@ def handle_backup_verified(context: Context) -> Context:
     view = context.model.backups
     is_current_run = _run_has_name(view.run, manifest.name)
     if is_current_run and awaits_undo(context.model):
+        # A restore over the running cluster has waited for this backup of the old data.
         context = context.update(
             reseed_view=evolve(context.model.reseed_view, uploaded_undo=manifest.name)
         )

@@ -63,7 +63,7 @@ def plan_backups(context: Context) -> Context:
     if settings is None:
         return context
     if (run := context.model.backups.run) is not None and run.is_undo:
-        # A rollback wanted this backup of the old data.  If this planner runs, that is over.
+        # This backup was for undoing a restore.  That restore is over, or this would not run.
         context = fail_backup(context, "the rollback has ended")
     context = _plan_cancel_message(plan_catalogue_read(context))
     if context.model.backups.run is not None:
@@ -72,10 +72,9 @@ def plan_backups(context: Context) -> Context:
 
 
 def plan_catalogue_only(context: Context) -> Context:
-    """Keep the list of the target's backups current, in a phase that takes and deletes none.
+    """Keep the list of stored backups current, while no backups may be taken or deleted.
 
-    A backup in progress fails.  The exception is the backup of the data that a rollback will
-    replace.
+    A backup in progress fails, unless it saves the data that a restore is about to replace.
     """
     settings = context.model.settings.backups
     if settings is None:
@@ -130,7 +129,7 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
     if view.catalogue is None:
         return context
     if model.phase == "closed" and not (view.requested or view.failures):
-        # Closed for a move: nothing changes and no old backup is deleted, so none is scheduled.
+        # The cluster is read-only for a move: no data changes, and no old backup is deleted.
         return _set_waiting_since(context, None)
     if view.survivor is None and not view.requested and context.now < view.due_at:
         return _set_waiting_since(context, None).wake_by(view.due_at)
@@ -431,9 +430,10 @@ def _abandon_upload(context: Context, run: BackupRun) -> Context:
 
 
 def awaits_undo(model: Model) -> bool:
-    """Return whether a rollback waits for the backup in progress to save the old data."""
+    """Return whether the backup in progress saves data that a waiting restore will replace."""
     reseed = model.record.reseed
     run = model.backups.run
     if reseed is None or run is None:
         return False
+    # Such a restore runs as a reseed, in which the member `seed` starts the new cluster.
     return reseed.undo_pending and run.is_undo and run.member == reseed.seed

@@ -24,7 +24,7 @@ RETRY_SECONDS = 30.0
 
 
 def unlisted_logs(model: Model) -> tuple[str, ...]:
-    """Return the names of the backups whose log folders have not been listed, newest first."""
+    """Return the backups whose change log folders have yet to be listed, newest first."""
     change_log = model.follower
     open_backup = change_log.base  # its folder receives new segments, so those are known
     listed_folders = change_log.older
@@ -36,7 +36,7 @@ def unlisted_logs(model: Model) -> tuple[str, ...]:
 def _unlisted(
     own_backups: Installation, listed: Mapping[str, object], open_backup: str
 ) -> tuple[str, ...]:
-    """Return the backups with a log folder that is neither listed nor open for new segments."""
+    """Return the backups whose change log folder is neither in `listed` nor being written to."""
     return tuple(
         name for name in own_backups.with_logs if name not in listed and name != open_backup
     )
@@ -64,7 +64,7 @@ def plan_log_listing(context: Context) -> Context:
 
 
 def handle_logs_listed(context: Context) -> Context:
-    """Remember the listed segments, unless the target has changed since the listing began."""
+    """Remember the change log files that were listed, unless the backups have changed meanwhile."""
     if not context.model.checks.outdated:
         logs = event_of(context, LogsListed).logs
         context = context.update(follower=context.model.follower.with_older_logs(logs))

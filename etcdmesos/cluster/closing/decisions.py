@@ -63,13 +63,13 @@ class AlarmDisarmed(Decision):
 
 
 def record_closure(context: Context) -> Context:
-    """Save that the cluster is being closed for a move, and forget earlier failures to close."""
+    """Save that the cluster is being made read-only for a move, and forget earlier failures."""
     closure = Closure(stage=ClosureStage.STOPPING, began=context.model.unix_time(context.now))
     return context.update_record(closure=closure).update(closing=ClosingView())
 
 
 def record_revision(context: Context) -> Context:
-    """Save the last revision of the cluster that is being closed for a move."""
+    """Save the last revision of the cluster that is being made read-only for a move."""
     closure = context.model.record.closure
     revision = event_of(context, FinalRevisionRead).revision
     assert closure is not None
@@ -77,7 +77,7 @@ def record_revision(context: Context) -> Context:
 
 
 def reset_absence_timers(context: Context) -> Context:
-    """On reopening the cluster, restart the timeouts of members that failed while it was closed."""
+    """Restart the timeouts of members that failed while the cluster was read-only for a move."""
     return context.update(disconnected_since={})
 
 

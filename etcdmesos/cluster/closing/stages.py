@@ -29,7 +29,7 @@ from etcdmesos.statemachine.context import NEXT_STEP_DELAY, event_of
 
 
 def plan_closing(context: Context) -> Context:
-    """Take the next step of closing the cluster for a move, or of reopening it.
+    """Take the next step of closing the cluster (making it read-only for a move) or reopening it.
 
     Closing stops writes with an etcd alarm.  An open cluster is checked for such an alarm too.
     """
@@ -43,10 +43,10 @@ def plan_closing(context: Context) -> Context:
 
 
 def _plan_open(context: Context) -> Context:
-    """Handle an alarm that stops writes for a move, although the record shows no move.
+    """Handle an alarm that stops writes for a move, although the cluster should be writable.
 
     If the alarm is another cluster's, it came with a restored snapshot, and is disarmed.  If it is
-    this cluster's, the cluster is closed, and the record lost that fact when it was rebuilt.
+    this cluster's, the record lost the move when it was rebuilt, so the move is saved again.
     """
     model = context.model
     alarms = [alarm for alarm in assess(model, context.now).alarms if is_closing(alarm)]
@@ -63,15 +63,15 @@ def _plan_open(context: Context) -> Context:
 
 
 def _plan_stopping(context: Context, _closure: Closure) -> Context:
-    """Stop writes for a move, by raising an etcd alarm through a serving member."""
+    """Stop writes before a move to another data centre, by raising an etcd alarm."""
     via_member = _member_to_ask(context.model, context.now)
     return context if via_member is None else gate.stop_writes(context, via_member)
 
 
 def _plan_storing(context: Context, closure: Closure) -> Context:
-    """Wait until the stored change log is complete, and marked as closed for a move.
+    """Before the cluster moves, wait until the stored change log is marked as having every write.
 
-    Raise the etcd alarm that stops writes again, if writes may not have stopped.
+    If writes may not have stopped, raise the etcd alarm that stops them again.
     """
     if writes_may_continue(context.model, context.now):
         return _plan_stopping(context, closure)
@@ -80,7 +80,7 @@ def _plan_storing(context: Context, closure: Closure) -> Context:
 
 
 def _plan_closed(context: Context, closure: Closure) -> Context:
-    """Keep a cluster closed for a move, and store any change that the backup target lacks.
+    """Keep the cluster read-only for a move, and store any change that the backup target lacks.
 
     If nothing has changed but writes may be possible, raise the etcd alarm that stops them again.
     """
@@ -94,13 +94,13 @@ def _plan_closed(context: Context, closure: Closure) -> Context:
 
 
 def _plan_unmarking(context: Context, _closure: Closure) -> Context:
-    """Before reopening, wait until the stored change log no longer says "closed for a move"."""
+    """Before writes resume, wait until the stored change log is no longer marked as final."""
     removed = closed_mark_removed(context.model.follower)
     return decide(decisions.CLOSURE, context, decisions.MarkRemoved()) if removed else context
 
 
 def _plan_resuming(context: Context, _closure: Closure) -> Context:
-    """Disarm the alarm that stopped writes, and finish reopening once no serving member has it.
+    """Disarm the etcd alarm that made the cluster read-only, until no serving member reports it.
 
     The request is sent even if no member reports the alarm, because their last answers may be older
     than the alarm.
@@ -123,11 +123,10 @@ _STAGE_PLANNERS: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = 
 
 
 def writes_may_continue(model: Model, now: float) -> bool:
-    """Return whether writes may not have stopped in a cluster that is being closed for a move.
+    """Return whether a cluster that should be read-only for a move may still accept writes.
 
-    Closing stops writes with a CORRUPT alarm, and then saves the last revision.  A member's answer
-    may lack that alarm, or have a later revision.  Then either the answer is older than the alarm,
-    or `etcdctl alarm disarm` was run.
+    Writes are stopped with a CORRUPT alarm, and then the last revision is saved.  If a probe result
+    lacks that alarm or has a later revision, it is stale, or `etcdctl alarm disarm` was run.
     """
     closure = model.record.closure
     assert closure is not None
@@ -138,10 +137,10 @@ def writes_may_continue(model: Model, now: float) -> bool:
 
 
 def users_check_pending(model: Model, now: float) -> bool:
-    """Return whether etcd's users have yet to be read in a cluster that is closed for a move.
+    """Return whether etcd's users have yet to be read in a cluster that is read-only for a move.
 
-    Closing stops writes but not changes to users.  So the change log's writer reads them again
-    after a repeated `close` or a failover.  If that fails, the stored log still counts as complete.
+    Users can still be changed in that state.  So the change log's writer reads them again after a
+    repeated `close` or a failover.  If that fails, the stored log still counts as complete.
     """
     closure, follower = model.record.closure, model.follower
     if (
@@ -159,6 +158,7 @@ def users_check_pending(model: Model, now: float) -> bool:
 
 
 def _own_closing_alarm(model: Model) -> Alarm:
+    """Return the etcd alarm with which this cluster is made read-only for a move."""
     return closing_alarm(model.record.cluster_id)
 
 
@@ -229,4 +229,5 @@ def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
 
 
 def _set_failure(context: Context, failure: str) -> Context:
+    """Remember why writes could not be stopped for a move.  An empty `failure` clears the error."""
     return context.update(closing=evolve(context.model.closing, failure=failure))

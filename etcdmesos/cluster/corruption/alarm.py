@@ -88,10 +88,10 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
 
 
 def _request_current_comparison(context: Context) -> Context:
-    """Compare the members' hashes, unless that began after the alarms or voters last changed.
+    """Request a comparison of the members' hashes if the alarms or voters changed since the last.
 
-    If a majority agrees but a voter returned no hash, compare again soon, because the alarm may be
-    blocking writes.
+    If a majority agrees but a voter returned no hash, compare again soon, because the CORRUPT alarm
+    may be blocking writes.
     """
     since = context.model.comparison.repair_state_changed_at
     if majority_agrees(context.model):

@@ -127,7 +127,7 @@ def handle_members_hashed(context: Context) -> Context:
 
 
 def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> dict[str, Omission]:
-    """Return the voters that this comparison could not judge, with how often in a row and why."""
+    """Return the voters whose data hash could not be compared, with how often in a row and why."""
     view = model.comparison
     omitted = {}
     judged = result.agreeing.union(*result.conflicts)
@@ -149,13 +149,14 @@ def handle_comparison_failure(context: Context, _command: Command) -> Context:
 
 
 def _finish_without_result(context: Context, failure: str) -> Context:
+    """End a comparison of the members' hashes that has failed, and schedule a retry."""
     return _finish_comparison(
         context, evolve(context.model.comparison, failure=failure), repeat=True
     )
 
 
 def _finish_comparison(context: Context, view: ComparisonView, *, repeat: bool) -> Context:
-    """Put `view` into the model.  With `repeat`, schedule the next comparison early.
+    """Store the outcome of comparing the members' hashes.  With `repeat`, compare again early.
 
     A difference that awaits confirmation is checked after the shortest delay.  Other retries back
     off.
@@ -188,9 +189,10 @@ def may_be_corrupt(model: Model, member: Member) -> bool:
 
 
 def request_comparison(context: Context, since: float) -> Context:
-    """Compare the members' hashes now, unless that is due anyway or began at `since` or later."""
+    """Make sure that a comparison of the members' hashes starts at time `since` or later."""
     view = context.model.comparison
     if view.started_at >= since or view.due_at <= context.now:
+        # One has already started, or is about to.
         return context
     return plan_comparison(context.update(comparison=evolve(view, due_at=context.now)))
 

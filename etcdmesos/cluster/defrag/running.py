@@ -87,10 +87,10 @@ def plan_defrag(context: Context) -> Context:
 
 
 def _start_automatically(context: Context) -> Context:
-    """Start a full run if NOSPACE is raised, or else an early run if one is needed.
+    """Start a defragmentation without an operator's request, if that is enabled and none runs.
 
-    A full run also compacts the history.  An early run only reclaims free pages, before the quota
-    is reached.  Nothing starts if automatic defragmentation is off, or a run is in progress.
+    After a NOSPACE alarm it is a full run, which also compacts the history.  Before the quota is
+    reached it is an early run, which only reclaims free pages.
     """
     model, run = context.model, context.model.defrag
     if not model.settings.auto_defrag or (run is not None and run.in_progress):
@@ -201,7 +201,7 @@ def _finish_run(
 
 
 def handle_member_defragmented(context: Context) -> Context:
-    """Add a member's result to the run, and do not count its downtime as an absence."""
+    """Note that a member is defragmented, and do not count its downtime as a failure."""
     sizes = event_of(context, MemberDefragmented).sizes
     run = context.model.defrag
     if run is None:
@@ -213,7 +213,7 @@ def handle_member_defragmented(context: Context) -> Context:
 
 
 def handle_defrag_outcome(context: Context, command: Command) -> Context:
-    """Add a disarmed alarm to the run, or finish the run as failed if a command did not succeed."""
+    """Note that NOSPACE was disarmed, or fail the defragmentation if a command did not succeed."""
     run = context.model.defrag
     assert isinstance(command, Defragment | DisarmAlarm)
     if run is None:

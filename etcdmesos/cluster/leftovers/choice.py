@@ -54,17 +54,17 @@ def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Le
 
 
 def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
-    """Return whether `member` may have writes that the reseed's chosen copy of the data lacks."""
-    candidate = candidate_of(model, member)
+    """Return whether `member` may have writes that are missing in the data chosen for `reseed`."""
+    stopped_member = candidate_of(model, member)
     chosen = reseed.chosen
     assert chosen is not None
-    if candidate is None:
+    if stopped_member is None:
         return True  # It is not known to be stopped with this cluster's data, so assume the worst.
     if copies.copy_of_member(model, member).revision > chosen.revision:
         return True
     if reseed.point is not None:
-        return False  # The seed restores a backup that is newer than every stopped member.
-    position = candidate.position
+        return False  # The reseed uses a backup that is newer than every stopped member.
+    position = stopped_member.position
     # If the term of the seed's last raft entry is unknown (0), compare the logs by their length.
     has_longer_log = not chosen.last_term and position.last_index > chosen.last_index
     position_unknown = not position.commit_index
@@ -85,7 +85,7 @@ def leftovers_after_restore(model: Model, point: RestorePoint, now: float) -> tu
 
 
 def leftovers_after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
-    """Return the entry that keeps the data of the removed, corrupt `member`, if it has data."""
+    """Return the record's entry that keeps a removed, corrupt member's data, if it has any."""
     return tuple(_corrupt_leftovers(model, [member], now))
 
 

@@ -61,9 +61,9 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     """
     model = context.model
     record = context.model.record
-    report = hold_report(model, leftover)
+    stopped_report = hold_report(model, leftover)
     snapshot = snapshot_of(model, leftover)
-    if report is None:
+    if stopped_report is None:
         return _stop_etcd(context, leftover)
     if snapshot is not None and not leftover.cluster_id:
         # The record did not know this data, so only the report shows which cluster wrote it.
@@ -71,17 +71,17 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
             return context
         # If the current cluster wrote the data, its quorum already has all committed writes in it.
         # Data from another cluster shares no revision with the current one.
-        shared_up_to = snapshot.revision if report.cluster_id == record.cluster_id else 0
-        leftover = evolve(leftover, cluster_id=report.cluster_id, base=shared_up_to)
+        shared_up_to = snapshot.revision if stopped_report.cluster_id == record.cluster_id else 0
+        leftover = evolve(leftover, cluster_id=stopped_report.cluster_id, base=shared_up_to)
     if snapshot is not None:
-        last_term = report.last_term or report.term
+        last_term = stopped_report.last_term or stopped_report.term
         shared_up_to = shared_revision(leftover.base, leftover.tail, last_term)
         measured = evolve(
             leftover, base=shared_up_to, revision=snapshot.revision, failure="", launches=0
         )
         return with_leftovers(context, measured)
     resend_after = model.settings.order_again
-    if failure := command_failure(report, orders.MeasureCopy):
+    if failure := command_failure(stopped_report, orders.MeasureCopy):
         context = with_leftovers(context, evolve(leftover, failure=failure))
         resend_after = MEASURE_RETRY_SECONDS
     measure = orders.MeasureCopy(

@@ -30,7 +30,7 @@ def hold_leftovers(context: Context) -> Context:
 
 
 def release_leftovers(context: Context) -> Context:
-    """Discard the data of former members that the safety gate no longer requires to be kept."""
+    """Discard the data of former members, where the safety rules no longer require keeping it."""
     return _for_each_leftover(context, release_if_due)
 
 

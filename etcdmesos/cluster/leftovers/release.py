@@ -10,7 +10,7 @@ from etcdmesos.cluster.volumes import mark_volumes_disposable, retire_volumes
 
 
 def release_if_due(context: Context, leftover: Leftover) -> Context:
-    """Discard a former member's data if the safety gate allows that.
+    """Discard a former member's data (`leftover`) if the safety rules in `gate` allow that.
 
     Either the data is no longer needed, and `leftover` is dropped from the record.  Or a new member
     needs the capacity, and `leftover` is evicted: it stays in the record, but only its backup is

@@ -120,13 +120,13 @@ def leftovers_need_offers(model: Model, now: float) -> bool:
 def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     """Return whether to request offers now, in order to find the machine of a former member.
 
-    An offer is the only sign that the machine has returned.  The scheduler searches during a
-    rebuild of the record, and for a while after the member leaves, its task exits, the scheduler
-    subscribes, or a search for missing data becomes due.  After that it searches periodically.
+    An offer is the only sign that the machine has returned.  Offers are requested for a while after
+    a change, throughout a rebuild of the record, and otherwise in short periodic windows.
     """
     if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
     unix_now = model.unix_time(now)
+    # A change is a subscription, a task's exit, a retry falling due, or the member's leaving.
     changed_at = max(model.mesos.subscribed_at, view_of(model, leftover).ended_at)
     if leftover.member.data_gone:
         changed_at = max(changed_at, data_search_of(model, leftover.member).due_at)

@@ -84,7 +84,7 @@ def empty_record(model: Model, remains: Remains) -> Record:
         auto_compaction=settings.auto_compaction or earlier_compaction,
     )
     if is_half_rebuilt(model.record):
-        # Keep what was saved while the copies were read, such as the backup and reseed settings.
+        # Keep what the rebuild has saved so far, such as the backup and reseed settings.
         interim_record = model.record
         record = evolve(
             record, protections=interim_record.protections, extensions=interim_record.extensions
@@ -93,7 +93,7 @@ def empty_record(model: Model, remains: Remains) -> Record:
 
 
 def unused_member_number(model: Model, remains: Remains, listed: Iterable[Member] = ()) -> int:
-    """Return a member number that is higher than any that may have been used."""
+    """Return a number N for "etcd-N" that is higher than any that the lost record may have used."""
     members = (*listed, *remains.volumes, *(copy.member for copy in model.record.leftovers))
     numbers = [member.number for member in members]
     numbers += [labels.number for _, labels in remains.tasks]
@@ -102,13 +102,16 @@ def unused_member_number(model: Model, remains: Remains, listed: Iterable[Member
 
 
 def build_record(model: Model, remains: Remains, listing: MemberList, now: float) -> Record | Wait:
-    """Build the record from etcd's member list, or return why the flags do not fit the members."""
+    """Rebuild the lost record from etcd's member list and the tasks and volumes in `remains`.
+
+    Return a `Wait` with the reason if the scheduler's flags do not allow these members.
+    """
     record = empty_record(model, remains)
-    copies = possible_copies(model, remains, record, now)
+    data_by_member = possible_copies(model, remains, record, now)
     if is_half_rebuilt(model.record):
-        copies |= {copy.name: copy for copy in model.record.leftovers}
+        data_by_member |= {copy.name: copy for copy in model.record.leftovers}
     members = sorted(
-        filter(None, _listed_members(remains, listing, copies, record)),
+        filter(None, _listed_members(remains, listing, data_by_member, record)),
         key=lambda member: member.number,
     )
     move = None
@@ -127,7 +130,7 @@ def build_record(model: Model, remains: Remains, listing: MemberList, now: float
     )
     if (blocker := _flags_blocker(record, model.settings)) is not None:
         return Wait(blocker)
-    unlisted = (copy for name, copy in copies.items() if record.member(name) is None)
+    unlisted = (copy for name, copy in data_by_member.items() if record.member(name) is None)
     record = record.with_leftovers(*_leftovers_to_keep(model, remains, unlisted, record))
     return with_usable_tls(record, model.settings)
 
@@ -170,11 +173,14 @@ def _listed_members(
 def _leftovers_to_keep(
     model: Model, remains: Remains, unlisted: Iterable[Leftover], record: Record
 ) -> Iterator[Leftover]:
-    """Yield the `unlisted` members' data that may still exist: it may have unique writes."""
-    read_copies = copy_reports(model)
+    """Yield the data directories to keep of members that etcd no longer lists.
+
+    They may have writes that the cluster lacks.
+    """
+    readable_data = copy_reports(model)
     unused_volumes = {volume.name for volume in remains.volumes}
     for copy in unlisted:
-        if copy.name not in read_copies and copy.name not in unused_volumes and copy.task.ended:
+        if copy.name not in readable_data and copy.name not in unused_volumes and copy.task.ended:
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
         if READS_ONLY in member.launch_config:

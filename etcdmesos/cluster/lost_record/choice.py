@@ -21,7 +21,7 @@ from etcdmesos.protocol.orders import CopyReport
 
 
 def copy_reports(model: Model) -> dict[str, CopyReport]:
-    """Return the executors' reports of readable copies, by member name."""
+    """Return the executors' reports on readable etcd data directories, by member name."""
     return {
         copy.name: report
         for copy in model.record.leftovers
@@ -30,10 +30,10 @@ def copy_reports(model: Model) -> dict[str, CopyReport]:
 
 
 def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
-    """Return the member list in the newest copy of the data, or why it cannot be used yet.
+    """Return the member list in the newest data directory (copy), or why it cannot be used yet.
 
-    A copy that has not been read may be newer still.  The rebuild waits for such copies until the
-    reseed timeout is over or, if the reseed policy demands proof, until the operator consents.
+    An unread copy may be newer still.  So rebuilding the lost record waits for it until the reseed
+    timeout is over or, if the reseed policy demands proof, until the operator consents.
     """
     settings = model.settings
     newest = newest_copy(copy_reports(model))
@@ -77,12 +77,12 @@ def missing_copies(model: Model) -> tuple[str, ...]:
 
 
 def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
-    """Return the newest copy of the latest cluster, or None if no copy has a member list.
+    """Return the report on the newest data directory of the latest cluster, or None.
 
     Revisions cannot order clusters, because some restore tools do not raise them.  But member
     numbers only grow, so the latest cluster has the highest one.  A reseeded cluster starts with
     one old member, whose number may be low.  So it inherits the highest number of its predecessors,
-    and wins a tie with them.
+    and wins a tie with them.  Reports without a member list are never chosen.
     """
 
     def cluster_order(report: CopyReport) -> tuple[int, int]:
@@ -129,7 +129,10 @@ def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str
 
 
 def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
-    """Return the name of a backup from a later cluster than the one that wrote `copy`, or ""."""
+    """Return the name of a backup that proves the data directory `copy` outdated, or "".
+
+    Such a backup is of a later cluster than the one that wrote this data.
+    """
     backups = installation(model)
     # Consider only backups that were taken with a quorum, and not from a lone survivor.
     newest = next((backup for backup in backups.backups if not backup.survivor), None)
@@ -146,14 +149,14 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
 
 
 def _listed_names(report: CopyReport) -> set[str]:
-    """Return the names of this framework's members in the copy's list."""
+    """Return the names of this framework's members in the member list of a data directory."""
     # A member that never started has no name, and `member_name` recognizes only etcd-<n>.
     names = (entry.name for entry in report.members if entry.name)
     return {name for name in names if member_name(name) == name}
 
 
 def _highest_member_number(report: CopyReport) -> int:
-    """Return the highest member number in the copy's member list, or 0."""
+    """Return the highest N of any "etcd-N" in a data directory's member list, or 0."""
     return max(map(_member_number, _listed_names(report)), default=0)
 
 

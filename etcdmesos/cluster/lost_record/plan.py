@@ -43,11 +43,15 @@ from etcdmesos.statemachine.step import RecordLoaded
 
 
 def plan_rebuild(context: Context) -> Context:
-    """Read the master's state, etcd's list and the copies until the record can be rebuilt."""
+    """Take the next step of rebuilding a lost record from what Mesos and etcd still know.
+
+    If no quorum confirms etcd's member list, it is read from the members' disks (the copies).
+    """
     context = _set_record_aside(context)
     model = context.model
     if not (model.store.rebuilding and model.leadership.held):
         return context
+    # A half-rebuilt record has no members yet, and lists the data directories to read.
     reading_copies = is_half_rebuilt(model.record)
     if reading_copies and not (model.may_change_record and model.mesos.subscribed):
         return context
@@ -128,8 +132,8 @@ def _ask_for_member_list(context: Context, remains: Remains) -> Context:
 def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
     """Return the rebuilt record, or what the rebuild is waiting for.
 
-    A quorum's member list is used if it includes a running task of the newest generation.
-    Otherwise the list comes from the copies of the data, once they are being read.
+    A quorum's member list is used if it includes a running task of the latest cluster.  Otherwise
+    the list comes from the members' data directories, once those are being read.
     """
     listing = model.membership.member_list
     running_task_ids = tuple(task.id for task, _ in remains.running)
@@ -154,7 +158,7 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
 
 
 def _lists_newest_task(listing: MemberList, remains: Remains) -> bool:
-    """Return whether `listing` has the peer URL of a running task of the newest generation."""
+    """Return whether etcd's member list includes a running task of the latest cluster."""
     return any(
         listing.by_peer_url(labels.peer_url)
         for task, labels in remains.running
@@ -163,10 +167,10 @@ def _lists_newest_task(listing: MemberList, remains: Remains) -> bool:
 
 
 def _no_quorum_confirms(model: Model, remains: Remains, blocker: Reason) -> bool:
-    """Return whether no quorum can confirm a member list, so that the copies must be read.
+    """Return whether no quorum can confirm etcd's member list, so that it must be read from disk.
 
-    That is so if no task runs, if the list lacks the newest tasks, or if every running member has
-    been asked without success.
+    `blocker` says why the lost record has not been rebuilt yet.  There is no such quorum if every
+    running member was asked without success, no task runs, or the list lacks the newest tasks.
     """
     if blocker.code is Code.WAITING_FOR_MEMBER_LIST:
         all_asked = model.operator_task.tries >= len(remains.running)
@@ -175,7 +179,7 @@ def _no_quorum_confirms(model: Model, remains: Remains, blocker: Reason) -> bool
 
 
 def _begin_reading_copies(context: Context, remains: Remains) -> Context:
-    """Switch to an interim record that lists each possible copy of the data, if there are any."""
+    """Switch to an interim record that lists the sandboxes and volumes to read, if any."""
     record = empty_record(context.model, remains)
     copies = possible_copies(context.model, remains, record, context.now)
     if not copies:

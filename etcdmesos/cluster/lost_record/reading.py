@@ -29,7 +29,7 @@ RETRY_SECONDS = 30.0
 
 
 def save_found_copies(context: Context, remains: Remains) -> Context:
-    """During a rebuild of the record, save each sandbox or volume that may have a member's data.
+    """While a lost record is rebuilt, save each copy: a sandbox or volume that may have etcd data.
 
     A copy that is already saved is updated if a task runs on it after all, or if its volume is now
     at another address.  The next member number is raised above those of all copies.
@@ -54,7 +54,10 @@ def save_found_copies(context: Context, remains: Remains) -> Context:
 
 
 def read_copies(context: Context) -> Context:
-    """Read the member list in each copy of the data, and first launch a task on it if needed."""
+    """Read etcd's member list from each member's data directory, to rebuild a lost record.
+
+    A task is first launched on each such copy of the data that has none.
+    """
     may_be_newest = missing_copies(context.model)  # the rebuild waits until these are read
     # The newest members go first, because an agent may have room for only one task.
     for copy in sorted(
@@ -73,7 +76,7 @@ def read_copies(context: Context) -> Context:
 
 
 def reset_timeout_on_progress(context: Context) -> Context:
-    """Restart the timeout for the missing copies whenever another copy has been read."""
+    """Restart the wait for unread data directories whenever another member's data has been read."""
     rebuild = context.model.operator_task
     read_names = frozenset(copy_reports(context.model))
     if read_names == rebuild.members_read:
@@ -84,7 +87,7 @@ def reset_timeout_on_progress(context: Context) -> Context:
 
 
 def _allow_more_launches(context: Context, copy: Leftover) -> Context:
-    """Reset the launch count of `copy` after a delay, so that a task is launched on it again."""
+    """After a delay, allow new tasks on a member's data (`copy`) whose tasks kept failing."""
     due_at = view_of(context.model, copy).ended_at + RETRY_SECONDS
     if context.now < due_at:
         return context.wake_by(due_at)
@@ -92,7 +95,7 @@ def _allow_more_launches(context: Context, copy: Leftover) -> Context:
 
 
 def _ask_for_description(context: Context, copy: Leftover) -> Context:
-    """Ask the executor of `copy` to describe its data, until it has reported a member list."""
+    """Ask an executor to describe its etcd data (`copy`), until it reports a member list."""
     model = context.model
     task_id = copy.task.id
     report = model.copies.get(task_id)

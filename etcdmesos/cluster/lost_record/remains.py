@@ -46,7 +46,8 @@ class Remains:
 
     @property
     def newest_task_ids(self) -> frozenset[str]:
-        """Return the IDs of the running tasks with the highest generation."""
+        """Return the IDs of the running tasks that were launched for the latest cluster."""
+        # Each bootstrap, reseed and restore starts a cluster with a higher generation.
         highest = max((labels.generation for _, labels in self.running), default=0)
         return frozenset(task.id for task, labels in self.running if labels.generation == highest)
 
@@ -81,7 +82,7 @@ def find_remains(model: Model) -> Remains | Reason:
         or ([own_remains] if own_remains.volumes else [])
         or [_remains_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
     )
-    # A new master waits ten minutes for agents that have returned with other IDs.  The copies of a
+    # A new master waits ten minutes for agents that have returned with other IDs.  The disks of a
     # stopped cluster can be read meanwhile, because their member lists show which ones are missing.
     if state.outstanding_agents and (not candidates or candidates[0].running):
         return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)

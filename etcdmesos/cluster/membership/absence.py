@@ -6,7 +6,7 @@ from etcdmesos.cluster.state.model import Context, without
 
 
 def reset_absence_timer(context: Context, name: str) -> Context:
-    """Reset the absence timer of the member `name`, so that it has the full timeout to answer."""
+    """Forget since when the member `name` has been cut off, which postpones its replacement."""
     cut_off_since = context.model.disconnected_since
     return (
         context.update(disconnected_since=without(cut_off_since, name))

@@ -55,7 +55,7 @@ SUSPENDED_AFTER_SECONDS = 1.0
 
 
 def plan_bootstrap(context: Context) -> Context:
-    """Collect offers and launch all members, or abandon an attempt that cannot succeed."""
+    """Collect offers and launch all members of a new cluster, or abandon a failed bootstrap."""
     members = context.model.record.members
     if not members:
         return _collect_offers(context)
@@ -105,6 +105,7 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
         return False
     if record.restore is not None:
         if record.restore.stage is RestoreStage.CHOOSING:
+            # A restore is still choosing its backup, so it has nothing to launch yet.
             # Offers may show that the agents of lost members are back, with their data.
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
@@ -200,7 +201,7 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
 
 
 def _launch_new_generation(context: Context, places: tuple[Placement, ...]) -> Context:
-    """Save all members of a new generation in the record, and launch them."""
+    """Start a bootstrap: save a member for each of `places` under a new generation; launch them."""
     generation = context.model.record.next_generation
     start_deadline = context.now + context.model.settings.bootstrap_limit
     return launch_members_together(
@@ -342,7 +343,7 @@ def _may_have_left_data(model: Model, member: Member) -> bool:
 
 
 def _started_task_is_gone(model: Model) -> bool:
-    """Return whether Mesos no longer knows a task of this attempt, although that task has started.
+    """Return whether Mesos no longer knows a task of this bootstrap, although that task started.
 
     Mesos may then have forgotten the others too, so TASK_GONE does not prove that they never ran.
     """
@@ -421,10 +422,10 @@ def back_off_from_failed_agents(model: Model, now: float) -> Mapping[str, AgentF
 
 
 def _finish_abandoning(context: Context) -> Context:
-    """Forget the abandoned attempt once its tasks are dead or unreachable, and schedule a retry.
+    """Forget an abandoned bootstrap once its tasks are dead or unreachable, and schedule a retry.
 
-    Unreachable tasks are not waited for.  They never served clients, cannot join the next attempt's
-    cluster, and are killed when they return.
+    Unreachable tasks are not waited for.  They never served clients, cannot join the next
+    bootstrap's cluster, and are killed when they return.
     """
     model = context.model
     if not all_tasks_dead_or_unreachable(model):

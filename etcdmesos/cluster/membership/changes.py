@@ -104,7 +104,7 @@ def _continue_addition(
 def _continue_external_addition(
     context: Context, member: Member, entry: ListedMember | None, state: Assessment
 ) -> Context:
-    """Complete adding an external learner once etcd lists it.  The operator then starts it."""
+    """Finish adding a learner outside Mesos once etcd lists it.  The operator then starts it."""
     if entry is not None:
         member = advance_member(evolve(member, id=entry.id), "launched")
         joined = context.update_record(change=None).update_member(member)
@@ -188,6 +188,7 @@ def _continue_removal(
     if member is not None and serves:
         meant_to_leave_healthy = change.planned and may_leave(model.record, member)
         if not meant_to_leave_healthy:
+            # It serves again, or the cluster needs it after all.
             return _cancel_removal(context, member)
     if member is not None and change.planned and (serves or _awaits_first_probe(model, member)):
         # The member was drained before the change was saved, but perhaps by another scheduler.

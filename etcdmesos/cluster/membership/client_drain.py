@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.record import Member, Role
 
 
 def wait_for_drain(context: Context, member: Member) -> tuple[Context, bool]:
-    """Start or continue to drain `member`.  Also return whether the caller must still wait.
+    """Give clients time to move off `member` (drain it), and return whether to keep waiting.
 
     The drain expires unless the caller repeats this, so an abandoned operation needs no cleanup.
     """
@@ -37,7 +37,7 @@ def wait_for_drain(context: Context, member: Member) -> tuple[Context, bool]:
 
 
 def drain_in_advance(context: Context, member: Member) -> Context:
-    """Drain `member` while the caller waits for something else, unless another is being drained."""
+    """Start moving clients off `member` without waiting, unless another member is being drained."""
     drain = context.model.client_drain
     if drain is not None and drain.member != member.name and context.now < drain.expires_at:
         return context
@@ -65,14 +65,14 @@ def _too_slow_for_clients(model: Model, member: Member, now: float) -> bool:
 
 
 def drains_before_removal(model: Model, now: float) -> bool:
-    """Return whether a healthy cluster is draining the voter that it removes next."""
+    """Return whether a healthy cluster is moving clients off the voter that it removes next."""
     state = assess(model, now)
     member = next_to_leave(model, state)
     return state.healthy and member is not None and _drain_of(model, member, now) is not None
 
 
 def drain_blocker(model: Model, now: float) -> Reason | None:
-    """Return which member's clients the scheduler is waiting for, or None."""
+    """Return a reason while the scheduler waits for clients to move off a member, or else None."""
     drain = model.client_drain
     if drain is None or now >= drain.done_at:
         return None
@@ -80,5 +80,6 @@ def drain_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _drain_of(model: Model, member: Member, now: float) -> ClientDrain | None:
+    """Return the unexpired wait for clients to move off `member`, or None."""
     drain = model.client_drain
     return drain if drain and drain.member == member.name and now < drain.expires_at else None

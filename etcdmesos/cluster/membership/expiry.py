@@ -42,12 +42,13 @@ def restart_expired_members(context: Context) -> Context:
 def allow_interruption(context: Context, member: Member) -> Context:
     """Save the operator's consent to restart a member whose certificates have expired.
 
-    The gate needs that consent if the cluster still serves clients without TLS, and would lose its
-    quorum during the restart.  If the gate is not waiting for consent, nothing changes.
+    Consent is needed if the cluster still serves clients without TLS, and would lose its quorum
+    during the restart.  In any other case, nothing changes.
     """
     blocker = gate.blocker(context.model, StopTask.of(member.tasks[-1]), context.now)
     if blocker is None or blocker.code is not Code.RESTART_INTERRUPTS_CLIENTS:
         return context
+    # `renewal` says why a member is to be restarted.
     return context.update_member(evolve(member, renewal=BY_OPERATOR))
 
 

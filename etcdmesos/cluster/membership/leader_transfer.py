@@ -114,7 +114,7 @@ def _all_probed_since(model: Model, state: Assessment, moment: float) -> bool:
 
 
 def handle_leader_transfer_outcome(context: Context, _command: Command) -> Context:
-    """Count a failed transfer.  After a successful one, probe all members to see which leads."""
+    """After a leadership transfer, probe all members to see which leads, or count the failure."""
     model = context.model
     if isinstance(context.event, CommandDone):
         views = {

@@ -86,7 +86,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
 
 
 def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
-    """Return the external member to add next, or None until the other members are stable."""
+    """Return the member outside Mesos that the operator asked to add, if it can be added now."""
     record = model.record
     has_room = learner(record) is None and len(record.members) <= record.target_size
     all_members_serve = len(state.agreeing) >= len(record.members)

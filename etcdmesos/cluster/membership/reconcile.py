@@ -60,6 +60,7 @@ def plan_membership(context: Context) -> Context:
     new_change = planned.model.record.change
     member_removed = len(planned.model.record.members) < len(context.model.record.members)
     if old_change == new_change and not member_removed:
+        # No change began or ended.  Check the phase again only if a client drain has just begun.
         was_draining = drains_before_removal(context.model, context.now)
         drain_began = not was_draining and drains_before_removal(planned.model, context.now)
         return planned.check_again() if drain_began else planned
@@ -295,7 +296,7 @@ def _add_learner(context: Context, place: Placement, state: Assessment) -> Conte
 
 
 def _add_external_learner(context: Context, invitation: Invitation, state: Assessment) -> Context:
-    """Start adding an external learner, whose etcd the operator will start."""
+    """Start adding a learner that runs outside Mesos, and whose etcd the operator will start."""
     member = new_external_member(
         invitation.name, (invitation.peer_url,), context.model.record.generation
     )

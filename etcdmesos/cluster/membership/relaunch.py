@@ -75,9 +75,9 @@ def restart_seed(context: Context) -> Context:
 
 
 def retry_missing_data_before_seeding(context: Context) -> Context:
-    """Restart the members whose data was not found, while a reseed still chooses its seed.
+    """Restart the members whose data was not found, while a reseed chooses whose data to use.
 
-    Their disks may have been mounted since, and their data could then be the best copy.
+    Their disks may have been mounted since, and their data could then be the newest.
     """
     return plan_restarts(context) if is_choosing_seed(context.model) else context
 
@@ -188,8 +188,8 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     # The member's view is dropped below, so save the highest revision that was seen.
     record = evolve(model.record.with_member(member), highest_revision=highest_revision(model))
     if seed_of(record) == member:
-        # The saved ID is the one from the old cluster.  The seed's restored data has a new ID that
-        # is not known yet, so the executor is given none.
+        # This member starts the new cluster of a reseed or restore.  Its saved ID is from the old
+        # cluster, and the new ID is not known yet, so the executor is given none.
         task = server_task(evolve(member, id=""), place, record, settings, own_data=True)
         if record.reseed is not None:
             record = evolve(record, reseed=evolve(record.reseed, restarted=True))

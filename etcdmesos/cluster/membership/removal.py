@@ -52,6 +52,7 @@ def remove_from_record(context: Context, member: Member) -> Context:
     if member.outside is not None:
         context = _save_removed_external_member(context, member)
     elif not planned_removal or member.leaving == BY_SLOWNESS:
+        # The member failed or was slow, so prefer other agents for its replacement.
         context = _back_off_after_failure(context, member)
     if member.corrupt:
         # Keep the corrupt member's data for a while.  Such kept data is called a leftover.

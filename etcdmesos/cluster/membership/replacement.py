@@ -192,7 +192,7 @@ def _has_started(model: Model, member: Member, listing: MemberList) -> bool:
 
 
 def _failed_voter_removal(model: Model, listing: MemberList, now: float) -> Repair | None:
-    """Return the removal of the first failed voter that the gate allows, or None.
+    """Return the removal of the first failed voter that can safely be removed, or None.
 
     No voter is removed while a learner has yet to start.
     """

@@ -51,7 +51,7 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
         can_restart = recovering and data_left and artifacts_without_quorum(model, seed)
         return (seed,) if can_restart else ()
     if is_choosing_seed(model):
-        # Search once more for missing data, because it could be the best copy for the seed.
+        # A reseed is choosing whose data to use.  Retry missing data, which could be the newest.
         data_not_found = (m for m in model.record.members if m.data_gone and may_turn_up(model, m))
         return tuple(
             member
@@ -78,10 +78,10 @@ def _may_have_data(model: Model, member: Member, now: float) -> bool:
 
 
 def is_choosing_seed(model: Model) -> bool:
-    """Return whether a reseed is still comparing the surviving members' data to choose its seed."""
+    """Return whether a reseed is still choosing the member whose data starts the new cluster."""
     reseed = model.record.reseed
-    holding = reseed is not None and reseed.stage is ReseedStage.HOLDING
-    return holding and model.phase == "reseeding" and not all_ended(model)
+    members_stopped_to_compare = reseed is not None and reseed.stage is ReseedStage.HOLDING
+    return members_stopped_to_compare and model.phase == "reseeding" and not all_ended(model)
 
 
 def _may_restart(model: Model, now: float) -> bool:
@@ -147,7 +147,7 @@ def members_due_for_restart(model: Model, now: float) -> Iterator[Member]:
 def earliest_restart_time(model: Model, member: Member) -> float:
     """Return the earliest time for the next restart of `member`."""
     if member.data_gone:
-        return data_search_of(model, member).due_at  # the next search for its missing data
+        return data_search_of(model, member).due_at  # its data was not found: retry when due
     restart = model.restarts.get(member.name)
     return -math.inf if restart is None else restart.retry_at
 
@@ -194,10 +194,10 @@ def next_restart(model: Model, now: float) -> Restartable | None:
 
 
 def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | None:
-    """Return why `member` cannot restart on `offer` if it is a seed whose address has changed.
+    """Return a problem if `member` starts a recovered cluster, and `offer` has another address.
 
-    The seed is the first member of a recovered cluster.  etcd still lists its old address, so no
-    member could join it.  Nor can the seed simply be dropped, as clients may have written to it.
+    etcd still lists the old address of this first member (the seed), so no member could join it.
+    Nor can the seed simply be dropped, as clients may have written to it.
     """
     listed_address = member.tasks[-1].new_address or member.host
     if member != seed_of(model.record) or offer.address == listed_address:

@@ -33,7 +33,7 @@ BOOTSTRAP_TIMEOUT_SECONDS = 30.0
 
 
 def check_sandbox(context: Context, member: Member) -> Context:
-    """Request a listing of the sandbox of `member`, once after each unplanned exit."""
+    """Ask the agent whether the sandbox of `member` still has data, once per unplanned exit."""
     model = context.model
     now = context.now
     if sandbox_check_of(model, member) is None and _should_check(model, member, now):
@@ -43,7 +43,7 @@ def check_sandbox(context: Context, member: Member) -> Context:
 
 
 def check_sandboxes_of_gone_tasks(context: Context) -> tuple[Context, bool]:
-    """List the sandbox of each gone task of a bootstrap, and return whether to wait for answers."""
+    """Look for data in the sandboxes of a bootstrap's TASK_GONE tasks; return whether to wait."""
     model = context.model
     tasks = (task for member in model.record.members if not member.volume for task in member.tasks)
     must_wait = False
@@ -55,6 +55,7 @@ def check_sandboxes_of_gone_tasks(context: Context) -> tuple[Context, bool]:
             path = virtual_sandbox_path(model.record.framework_id, task.executor_id)
             context = _request_listing(context, task, path, BOOTSTRAP_TIMEOUT_SECONDS)
         check = context.model.sandbox_checks[task.id]
+        # `missed_at` is set once a listing has shown that there is no data.
         if check.missed_at is None and context.now < check.wait_until:
             context = context.wake_by(check.wait_until)
             must_wait = True
@@ -76,8 +77,11 @@ def _request_listing(context: Context, task: RecordedTask, path: str, timeout: f
 
 
 def _should_check(model: Model, member: Member, now: float) -> bool:
-    """Return whether a listing could lead to the immediate replacement of `member`."""
-    # An exited task's sandbox does not show its volume, and agents do not accept relative paths.
+    """Return whether to ask the agent if the sandbox of the exited `member` still has its data.
+
+    That helps only while a quorum serves, because the member could then be replaced at once.
+    """
+    # A sandbox listing shows no volume and needs an absolute path.  `renewal` is a planned restart.
     if member.volume or member.renewal or not member.sandbox.startswith("/"):
         return False
     state = assess(model, now)
@@ -93,7 +97,11 @@ def sandbox_check_deadline(model: Model, member: Member, now: float) -> float | 
 
 
 def handle_sandbox_listed(context: Context) -> Context:
-    """Allow the restart, or else note that the data is missing and test the quorum at once."""
+    """Handle the listing of an exited member's sandbox.
+
+    If the data is missing, test the quorum at once, so that the member can be replaced.  Otherwise
+    let the member restart.
+    """
     event = event_of(context, SandboxListed)
     if not lacks_data(event.entries):
         found = bool(event.entries)
@@ -103,13 +111,13 @@ def handle_sandbox_listed(context: Context) -> Context:
 
 
 def handle_sandbox_not_listed(context: Context, command: Command) -> Context:
-    """Allow the restart, because the command has ended without a listing."""
+    """Let an exited member restart without further waiting, as its sandbox could not be listed."""
     assert isinstance(command, ListSandbox)
     return _update_check(context, command.task_id, wait_until=context.now)
 
 
 def _update_check(context: Context, task_id: str, **changes: Any) -> Context:
-    """Replace these fields of the task's check, unless it has been dropped."""
+    """Apply `changes` to the check for data in the task's sandbox, if that check still exists."""
     checks = context.model.sandbox_checks
     if task_id not in checks:
         return context

@@ -57,7 +57,7 @@ def plan_slow_members(context: Context) -> Context:
 
 
 def _track_slow_members(context: Context, state: Assessment) -> Context:
-    """Record since when each member is slow or stuck, and reset the limits after a calm time."""
+    """Record since when each member has been slow or stuck."""
     period = context.model.slow_period
     # A slow member misses some probes.  If each miss reset its timer, it would never be replaced.
     silent = (name for name in period.slow_since if _is_briefly_silent(context, name))
@@ -66,6 +66,7 @@ def _track_slow_members(context: Context, state: Assessment) -> Context:
     if slow_since == period.slow_since:
         return context
     if not period.slow_since and context.now - period.changed_at >= CALM_SECONDS:
+        # No member was slow for a long time, so reset the counts of transfers and replacements.
         period = SlowPeriod()
     return context.update(slow_period=evolve(period, slow_since=slow_since, changed_at=context.now))
 
@@ -80,7 +81,7 @@ def _is_briefly_silent(context: Context, name: str) -> bool:
 
 
 def _move_leadership(context: Context, leader: Member, state: Assessment) -> Context:
-    """Transfer the leadership to a fast member, if there is one and the limits allow it."""
+    """Move the leadership from the slow `leader` to a fast member, unless done too often lately."""
     model = context.model
     now = context.now
     if not _may_transfer(model, leader, now) or leader_transfer_blocker(model, now, name=""):
@@ -90,6 +91,7 @@ def _move_leadership(context: Context, leader: Member, state: Assessment) -> Con
     for member in ranked_successors(model, state, now):
         if _can_take_over(model, member, leader, state):
             period = model.slow_period
+            # The retry of a failed transfer does not count as another transfer.
             transfers = period.transfers + (0 if model.leader_transfer.tries else 1)
             period = evolve(period, transfers=transfers, transfer_tried_at=now)
             return transfer_leadership(context.update(slow_period=period), state, member)
@@ -97,7 +99,7 @@ def _move_leadership(context: Context, leader: Member, state: Assessment) -> Con
 
 
 def _may_transfer(model: Model, leader: Member, now: float) -> bool:
-    """Return whether the earlier transfers allow another one, away from the slow `leader`."""
+    """Return whether the rate limits allow moving the leadership off the slow `leader` now."""
     period = model.slow_period
     slow_since = period.slow_since[leader.name]
     if failures := model.leader_transfer.tries:
@@ -117,6 +119,7 @@ def _can_take_over(model: Model, member: Member, slow_member: Member, state: Ass
     if member.leaving or member.renewal or not state.performance.keeps_up(member.name):
         return False
     disk = model.member_view(member.name).disk
+    # If the slow member's disk is the cause, demand a fast disk, and not just one that is not slow.
     return disk.fast if model.member_view(slow_member.name).disk.slow else not disk.slow
 
 
@@ -147,7 +150,7 @@ def _mark_for_replacement(context: Context, member: Member) -> Context:
 
 
 def _cancel_needless_replacements(context: Context, state: Assessment) -> Context:
-    """Unmark a member that is no longer known to be slow, unless its replacement was added."""
+    """Cancel the replacement of a member that is no longer slow, unless a new member was added."""
     record = context.model.record
     if not state.healthy or len(record.members) > record.target_size:
         return context

@@ -57,7 +57,7 @@ OPTIONS_THAT_MUST_MATCH = {
 
 
 def wants_to_adopt(model: Model) -> bool:
-    """Return whether the record awaits an adoption, and -adopt says where the cluster is."""
+    """Return whether the scheduler has yet to take over the running cluster that -adopt names."""
     return awaits(model.record, Origin.ADOPTED) and bool(model.settings.adopt)
 
 

@@ -138,7 +138,7 @@ def save_invitation(context: Context) -> Context:
 
 
 def clear_invitation(context: Context) -> Context:
-    """Cancel the invitation of an external member, if there is one."""
+    """Forget the member outside Mesos that the operator asked to add, if there is one."""
     return context.update_move(invited=None)
 
 

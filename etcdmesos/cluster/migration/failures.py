@@ -18,7 +18,7 @@ MAX_FAILED_LEARNERS = 3
 
 
 def _is_replacing_external_member(record: Record) -> bool:
-    """Return whether a new member would take the place of an external one."""
+    """Return whether a member that runs outside Mesos is marked for replacement by one on Mesos."""
     return any(member.leaving == BY_MOVE for member in external_members(record))
 
 
@@ -42,7 +42,7 @@ def reset_failed_learners(context: Context) -> Context:
 
 
 def adoption_retry_blocker(model: Model) -> Reason | None:
-    """Return why the adoption adds no more learners, or None if it may add them."""
+    """Return a reason if too many learners have failed to join an adopted cluster, or else None."""
     failures = model.adoption.failed_learners
     record = model.record
     if failures < MAX_FAILED_LEARNERS or not _is_replacing_external_member(record):

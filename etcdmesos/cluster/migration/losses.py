@@ -45,7 +45,7 @@ def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]
 
 
 def tolerated_losses(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
-    """Yield a note for each loss that does not block the adoption."""
+    """Yield a note for what `cluster` loses by moving to Mesos, if that does not block the move."""
     blocker_codes = {reason.code for reason in loss_blockers(cluster, settings)}
     larger_quota = _larger_quota_text(cluster, settings)
     if larger_quota and Code.OUTSIDERS_QUOTA not in blocker_codes:

@@ -59,7 +59,7 @@ def plan_move(context: Context) -> Context:
 
 
 def _must_leave(stage: MoveStage, member: Member, external_count: int) -> bool:
-    """Return whether `member` must leave at this stage of the move."""
+    """Return whether `member` must be replaced at this stage of a move into or out of Mesos."""
     if stage is MoveStage.OUT:
         return member.outside is None
     # The last external member stays until the operator confirms, as clients may know no other URL.
@@ -67,7 +67,7 @@ def _must_leave(stage: MoveStage, member: Member, external_count: int) -> bool:
 
 
 def _set_leaving(context: Context, member: Member, *, leaves: bool) -> Context:
-    """Mark `member` as leaving because of the move, or clear that mark.
+    """Mark `member` for replacement because the cluster moves into or out of Mesos, or unmark it.
 
     A member that is leaving for another reason is not changed.
     """
@@ -79,7 +79,7 @@ def _set_leaving(context: Context, member: Member, *, leaves: bool) -> Context:
 
 
 def _clear_leaving_marks(context: Context) -> Context:
-    """Clear the move's leaving mark from all members."""
+    """Unmark all members that were to be replaced for a move into or out of Mesos."""
     for member in context.model.record.members:
         context = _set_leaving(context, member, leaves=False)
     return context

@@ -51,6 +51,7 @@ def take_volume_disk(
 
 def _can_hold_volume(disk: Resource, volume_settings: VolumeSettings) -> bool:
     """Return whether a volume can be created on `disk`, and no member has reserved it."""
+    # `tags` has the other fields of Mesos' Resource message.  A claim is a member's reservation.
     if disk.name != "disk" or "revocable" in disk.tags or claim_of(disk) is not None:
         return False
     if "provider_id" in disk.tags:

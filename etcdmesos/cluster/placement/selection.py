@@ -117,16 +117,16 @@ class _Search:
     steps: int = 0
 
     def extend_to(self, goal: int) -> bool:
-        """Extend `chosen` to `goal` agents by backtracking, and return whether that succeeded.
+        """Choose agents by backtracking until `chosen` has `goal` of them; return whether it does.
 
-        `best` keeps the longest choice that was seen.
+        `best` keeps the longest list of agents that was reached.
         """
         if len(self.chosen) > len(self.best):
             self.best = tuple(self.chosen)
         if len(self.chosen) >= goal:
             return True
         kind_counts = frozenset(Counter(self.kinds[c.agent_id] for c in self.chosen).items())
-        # Agents of one kind are interchangeable, so a choice with the same counts fails again.
+        # Agents of one kind are alike to the constraints, so the same counts would fail again.
         if kind_counts in self.dead_ends or self.steps >= MAX_SEARCH_STEPS:
             return False
         self.steps += 1
@@ -170,7 +170,7 @@ class _Search:
         return all(constraint.admits(value, values) for constraint, value, values in checks)
 
     def _push(self, candidate: Candidate) -> None:
-        """Add `candidate` to the current choice, and count its member."""
+        """Tentatively place the next member on the agent `candidate`, and update the counts."""
         self.chosen.append(candidate)
         # Each constraint looks at one value of the agent, such as its rack.
         for value, values in zip(candidate.values, self.used_values, strict=True):
@@ -180,7 +180,7 @@ class _Search:
         self.zones[candidate.zone] += 1
 
     def _pop(self) -> None:
-        """Remove the last candidate from the current choice, which undoes `_push`."""
+        """Take back the last tentative placement of a member on an agent, which undoes `_push`."""
         candidate = self.chosen.pop()
         for values in self.used_values:
             values.pop()
@@ -218,9 +218,13 @@ def _agent_kinds(
 def _never_limits(
     constraint: Constraint, value: str | None, room: int, used_values: Sequence[str | None]
 ) -> bool:
-    """Return whether `constraint` allows filling the agents with `value`, with `room` members."""
+    """Return whether `constraint` lets all agents with `value` (such as one rack) be filled up.
+
+    `room` members fit on those agents, and `used_values` are the values of the placed members.
+    """
     if constraint.operator in (Operator.UNIQUE, Operator.MAX_PER):
         return room <= constraint.number - used_values.count(value)
+    # These test each agent by itself, however many members it has.
     return constraint.operator in (Operator.LIKE, Operator.UNLIKE)
 
 
@@ -242,7 +246,7 @@ def _max_placeable(
 
 
 def _room_by_value(candidates: Sequence[Candidate], index: int) -> Counter[str | None]:
-    """Sum the agents' room by their value for the constraint at `index`, for example by rack."""
+    """Count how many members fit per value of the constraint at `index`, for example per rack."""
     room: Counter[str | None] = Counter()
     for candidate in candidates:
         room[candidate.values[index]] += candidate.room
@@ -283,7 +287,7 @@ _NO_FAILURES = AgentFailures(failures=0, until=0.0, last=Failure.ADDITION)
 
 
 def backed_off_at(agent_failures: Mapping[str, AgentFailures], now: float) -> frozenset[str]:
-    """Return the agents that are still in their backoff after a failure, avoided or not."""
+    """Return the IDs of the agents that are still in their backoff after a member failed there."""
     return frozenset(agent for agent, history in agent_failures.items() if now < history.until)
 
 

@@ -35,7 +35,7 @@ def handle_acknowledge(context: Context) -> Context:
 
 
 def _accept_data_loss(context: Context) -> Context:
-    """Mark all past reseeds and restores as acknowledged."""
+    """Save that the operator knows that past reseeds and restores may have lost writes."""
     record = context.model.record
     if not (losses := unacknowledged_losses(record)):
         hint = f", but {reason}" if (reason := weaker_protections_warning(context.model)) else ""

@@ -66,7 +66,7 @@ def _request_backup(context: Context, *, before_restore: bool) -> Context:
 
 
 def backup_result(order: Order, before: Model, after: Model, _now: float) -> Result | None:
-    """Return the result of `backup now`, or None until a backup begun after it has finished."""
+    """Return the result of the operator's request `backup now`, or None until its backup ends."""
     if order.predates_failover(after):
         return LOST_IN_FAILOVER
     view = after.backups
@@ -74,6 +74,7 @@ def backup_result(order: Order, before: Model, after: Model, _now: float) -> Res
         return None  # the request still waits for its backup
     backup = view.last
     if backup is None or view.completed_count == before.backups.completed_count:
+        # The request has ended, but no backup was completed in this step.
         return failed(f"the backup failed: {view.failure}")
     return succeeded(
         f"{backup.name} is complete: {backup.size} bytes at revision {backup.revision}"

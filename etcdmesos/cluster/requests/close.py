@@ -48,7 +48,7 @@ replaces the closing alarm and allows deletes again."""
 
 
 def close_blocker(model: Model, now: float) -> Reason | None:
-    """Return why the cluster cannot be closed to writes, or None if it can be or already is."""
+    """Return why the cluster cannot be made read-only, or None if it can be or already is."""
     if closed(model):
         return None
     if not model.settings.change_log_interval:
@@ -62,7 +62,7 @@ def close_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _data_blocker(model: Model, now: float) -> Reason | None:
-    """Return which alarm, corruption or lack of space prevents `close`, or None."""
+    """Return which alarm, corruption or lack of space forbids making etcd read-only, or None."""
     members = model.record.members
     for alarm in assess(model, now).alarms:
         if not is_closing(alarm):  # `close` itself raises an alarm to stop writes
@@ -80,7 +80,7 @@ def _data_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _change_log_blocker(model: Model) -> Reason | None:
-    """Return why `close` could not store the last writes in a restorable change log, or None."""
+    """Return why the last writes before a move could not be stored in the change log, or None."""
     log = model.follower
     if log.store_failure or model.backups.failures:
         failure = log.store_failure or model.backups.failure
@@ -111,7 +111,7 @@ def handle_close(context: Context) -> Context:
 
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
-    """Describe what `close` would do now."""
+    """Describe what `close`, which makes the cluster read-only for a move, would do now."""
     if blocker := phase_blocker(model.phase, CloseAsked) or close_blocker(model, now):
         return refused_dry_run(blocker)
     closure = model.record.closure
@@ -187,7 +187,7 @@ def handle_reopen(context: Context) -> Context:
 
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
-    """Describe what `reopen` would do now."""
+    """Describe what `reopen`, which makes a read-only cluster writable again, would do now."""
     if blocker := phase_blocker(model.phase, ReopenAsked) or reopen_blocker(model, force=force):
         return refused_dry_run(blocker)
     if model.record.closure is None:
@@ -202,7 +202,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
 
 
 def reopen_result(_order: Order, _before: Model, after: Model, _now: float) -> Result | None:
-    """Return the result of `reopen`, or None while the cluster is still being reopened."""
+    """Return the result of the request `reopen`, or None until the cluster is writable again."""
     closure = after.record.closure
     if after.record.uninstalling:
         return failed("the cluster is being uninstalled")

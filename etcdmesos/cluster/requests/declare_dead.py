@@ -69,7 +69,7 @@ def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None
 
 
 def handle_declare_dead(context: Context) -> Context:
-    """Record that every task of the named members has exited."""
+    """Record all tasks of the members that the operator declares dead as exited."""
     model = context.model
     names = event_of(context, e.DeclareDeadAsked).members
     if blocker := request_blocker(model) or declare_dead_blocker(model, context.now, names):
@@ -140,7 +140,7 @@ def _describe_member(model: Model, member: Member, now: float) -> str:
 def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str:
     """Describe what the scheduler would do next if the members `names` were dead.
 
-    This marks them as dead in a copy of the model, and asks the safety gate about that copy.
+    This marks them as dead in a copy of the model, and applies the safety rules (`gate`) to it.
     """
     dead_tasks = {status.task_id: status for status in declared_dead_statuses(model.record, names)}
     members = tuple(

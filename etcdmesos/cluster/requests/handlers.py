@@ -68,8 +68,10 @@ def ends_when_accepted(operation: str, arguments: Mapping[str, str]) -> bool:
     """Return whether a request is complete as soon as it is accepted."""
     match operation:
         case "replace":
+            # Cancelling a replacement takes no time.
             return "undo" in arguments
         case "restore-keys":
+            # The client restores the keys itself, so only a backup has to be waited for.
             return "result" in arguments or "without_backup" in arguments
         case "rollout":
             return arguments.get("action") in ("pause", "stop")

@@ -22,7 +22,7 @@ from etcdmesos.untrusted_text import printable, truncate_text
 
 
 def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[HistoryEntry]:
-    """Yield the entry for the request in `event` and its answer, if `event` is a request."""
+    """Yield the history entry for an operator's request and its answer, if `event` is a request."""
     if not isinstance(event, OperatorAsked):
         return
     for answer in step.commands:
@@ -43,9 +43,9 @@ def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[History
 
 
 def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
-    """Return the unfinished request that a history entry describes, or None.
+    """Rebuild an operator's unfinished request (an `Order`) from its history entry.
 
-    None means that the request was refused, or was complete at once.  `about` holds the entry's
+    Return None if the request was refused, or was complete at once.  `about` holds the entry's
     details, and `at` is its Unix time.
     """
     arguments = {name: str(value) for name, value in about.items() if name != "accepted"}
@@ -100,4 +100,5 @@ def _describe(operation: str, arguments: Mapping[str, str]) -> str:
 
 
 def _requester(token_name: str) -> str:
+    """Return who made a request: the name of its API token, if it has one."""
     return token_name or "the operator"

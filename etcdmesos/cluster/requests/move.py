@@ -122,7 +122,10 @@ def handle_move_out(context: Context) -> Context:
 
 
 def dry_run_of_move_out(model: Model, new_member: str, now: float) -> dict[str, Any]:
-    """Describe the steps of a move-out.  `new_member` is NAME=PEER_URL, or ""."""
+    """Describe the steps that move the cluster out of Mesos.
+
+    `new_member` is NAME=PEER_URL or "".
+    """
     if blocker := phase_blocker(model.phase, MoveOutAsked) or move_out_blocker(model, new_member):
         return refused_dry_run(blocker)
     record = model.record

@@ -39,7 +39,7 @@ class Order:
 
     @property
     def number(self) -> int:
-        """Return the `number` of the request's event."""
+        """Return the serial number of the operator's request, from its ID "EPOCH.NUMBER"."""
         return int(self.id.partition(".")[2])
 
     def predates_failover(self, model: Model) -> bool:

@@ -30,7 +30,7 @@ from etcdmesos.statemachine.context import event_of
 
 
 def release_blocker(model: Model, names: Collection[str]) -> Reason | None:
-    """Return why the data of the former members `names` cannot be released, or None."""
+    """Return why the kept data of the former members `names` cannot be deleted, or None."""
     kept = kept_data_hosts(model)
     hint = f"data is kept for {', '.join(kept)}" if kept else "no data of former members is kept"
     if not names:
@@ -45,7 +45,7 @@ def release_blocker(model: Model, names: Collection[str]) -> Reason | None:
 def handle_release(context: Context) -> Context:
     """Give up the kept data of the named former members, so that it will be deleted.
 
-    The record may list such a member in `lost_members` (during a restore) or in `leftovers`.
+    The record lists a former member in `lost_members` during a restore, and else in `leftovers`.
     """
     model = context.model
     record = model.record

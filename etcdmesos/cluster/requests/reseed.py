@@ -66,7 +66,7 @@ def reseed_request_blocker(model: Model, now: float, seed_name: str) -> Reason |
 
 
 def _seed_blocker(model: Model, name: str) -> Reason | None:
-    """Return why the member `name` cannot be the seed, or None."""
+    """Return why a reseed cannot start its new cluster from the member `name`, or None."""
     member = model.record.member(name)
     if member is None:
         return refusal(f"there is no member {name}")
@@ -90,6 +90,7 @@ def handle_reseed(context: Context) -> Context:
         context = begin_reseed(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
         return accepted(context, answer)
     if reseed.stage is ReseedStage.SEEDING:
+        # A member is already starting the new cluster, but has exited or timed out.
         context = decide(RESEED, context, SeedFailed(why="was abandoned by the operator"))
     return accepted(decide(RESEED, context, OperatorRequested(why=BY_REQUEST, member=name)), answer)
 
@@ -212,7 +213,10 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
 
 
 def _describe_change_log(model: Model, seed_name: str) -> list[str]:
-    """Describe what the change log would add to the seed's data, without reading the log."""
+    """Describe which newer writes a reseed would recover from the change log, without reading it.
+
+    `seed_name` is the member to reseed from, or "" for the best survivor.
+    """
     if not model.settings.change_log_interval:
         return []
     if seed_name:

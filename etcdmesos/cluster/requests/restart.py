@@ -52,7 +52,7 @@ def restart_result(order: Order, _before: Model, after: Model, now: float) -> Re
     if member is None:
         return failed(f"{name} is no longer a member: it is being replaced")
     if member.renewal or member in expired_voters(after, now):
-        return None  # It is still in its old task.
+        return None  # It has not been restarted yet.
     status = after.tasks.get(member.tasks[-1].id) if member.tasks else None
     running = status is not None and status.state is TaskState.RUNNING
     done = running and name in assess(after, now).agreeing and has_settled(after, now)

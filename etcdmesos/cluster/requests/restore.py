@@ -100,7 +100,7 @@ def restore_request_blocker(model: Model) -> Reason | None:
 
 
 def rollback_blocker(model: Model, now: float) -> Reason | None:
-    """Return why the operator cannot roll the running cluster back now, or None."""
+    """Return why a backup cannot be restored over the running cluster now, or None."""
     if blocker := (
         phase_blocker(model.phase, RestoreAsked, "rollback_requested")
         or restore_blocker(model)
@@ -216,6 +216,7 @@ def dry_run_of_restore(
     `text` is the source as the operator typed it.  `over_living` allows a rollback of a running
     cluster.  `at` is the point in time to restore; END means the end of the change log.
     """
+    # It is a rollback only in a phase that refuses the plain restore of a lost cluster.
     is_rollback = over_living and phase_blocker(model.phase, RestoreAsked) is not None
     if is_rollback:
         blocker = rollback_blocker(model, now)

@@ -19,7 +19,7 @@ from etcdmesos.etcd.raft_log import committed_revision
 
 
 def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
-    """Make the verified `seed` the cluster, and have the tasks of all other members killed."""
+    """Finish the reseed: `seed` becomes the only member, and the others' tasks are killed."""
     model = context.model
     record = model.record
     view = model.member_view(seed.name)
@@ -85,7 +85,10 @@ def _reseed_history_entry(
 def _rollback_history_entry(
     model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
 ) -> CompletedRestore:
-    """Return the entry for `Record.restores` that describes this successful rollback."""
+    """Return the history entry for a restore over a running cluster, which ran as `reseed`.
+
+    `point` is the restored backup, and `seed` is the member that restored it.
+    """
     assert reseed.chosen is not None
     return CompletedRestore(
         generation=reseed.generation,
@@ -105,7 +108,7 @@ def _rollback_history_entry(
 
 
 def _former_data_locations(model: Model, seed: Member) -> tuple[str, ...]:
-    """Return where each member of the old cluster has its data, starting with the seed."""
+    """Return where each member of the old cluster has its data, starting with the member `seed`."""
     return describe_data_locations(
         model.record, (seed, *(m for m in model.record.members if m.name != seed.name))
     )

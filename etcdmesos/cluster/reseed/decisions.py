@@ -192,7 +192,7 @@ class ClusterRestored(Decision):
 
 
 def record_attempt(context: Context) -> Context:
-    """Add a new attempt to the record, before any command is sent to an executor."""
+    """Save a new reseed in the record, before any command is sent to an executor."""
     begun = event_of(context, Begun)
     model = context.model
     generation = model.record.next_generation
@@ -221,7 +221,7 @@ def record_attempt(context: Context) -> Context:
 
 
 def record_operator_request(context: Context) -> Context:
-    """Record that the operator has requested the attempt that is in progress."""
+    """Save the operator's request to continue the reseed, even if unreachable members may serve."""
     request = event_of(context, OperatorRequested)
     if request.member and not _current_reseed(context).cluster_was_serving:
         # The operator wants that member's own data, so forget any backup that was chosen instead.
@@ -232,7 +232,10 @@ def record_operator_request(context: Context) -> Context:
 
 
 def rule_out_unconfirmed(context: Context) -> Context:
-    """Disqualify as the seed each member whose etcd may still vote.  `stages.py` then kills it."""
+    """Exclude from the reseed the members that did not confirm that their etcd has stopped.
+
+    They may still vote, so they are listed as `disobedient`, which gets their tasks killed.
+    """
     reseed = _current_reseed(context)
     names = event_of(context, HoldUnconfirmed).members
     return context.update_reseed(
@@ -245,46 +248,45 @@ def rule_out_unconfirmed(context: Context) -> Context:
 
 
 def rule_out_candidate(context: Context) -> Context:
-    """Record why a member, a backup or a part of the change log cannot be used for the seed."""
+    """Record why the reseed cannot use a member, a backup or a part of the change log."""
     failed = event_of(context, CandidateFailed)
     failures = {**_current_reseed(context).failures, failed.member: failed.why}
+    # Clear the choice of the member that starts the new cluster.
     return context.update_reseed(failures=failures, seed="")
 
 
 def choose_member_to_copy(context: Context) -> Context:
-    """Record which member must get a snapshot for the seed, from its own data or from a backup."""
+    """Record which member prepares the reseed's snapshot, from its own data or from a backup."""
     needed = event_of(context, CopyNeeded)
+    # `proven` means that the old cluster certainly cannot serve any more.
     return context.update_reseed(seed=needed.member, proven=needed.proven)
 
 
 def record_undo(context: Context) -> Context:
-    """Save the name of the backup that undoes the rollback, and a warning if it may lack writes.
-
-    `seed` has named the member whose data was backed up.  It is cleared, because another member may
-    become the seed.
-    """
+    """Save which backup can undo a restore over the running cluster, and any warning about it."""
     saved = event_of(context, UndoSaved)
     details = _current_reseed(context).details
     caveat = "; ".join(filter(None, [details.caveat, saved.warning]))
+    # `seed` named the member that was backed up.  Clear it, as another one may do the restore.
     return context.update_reseed(
         before=saved.backup, undo_pending=False, seed="", details=evolve(details, caveat=caveat)
     )
 
 
 def choose_backup(context: Context) -> Context:
-    """Have the seed restore the backup instead of its own data."""
+    """Have the reseed start from a backup that is newer than any surviving member's data."""
     point = event_of(context, BackupPreferred).point
-    best = candidates(context.model)[0]
+    best_survivor = candidates(context.model)[0]
     # The best member's own revision shows how much the change log recovered.  0 means no log.
     uses_change_log = point.moment is not None
-    survivor_revision = best.own_revision if uses_change_log else 0
+    survivor_revision = best_survivor.own_revision if uses_change_log else 0
     return context.update_reseed(point=point, survivor_revision=survivor_revision)
 
 
 def drop_backup(context: Context) -> Context:
-    """Forget the backup that was chosen for the seed, so that all copies are compared again.
+    """Forget the backup that the reseed was to start from, so that it chooses its data again.
 
-    If the event gives a reason, this attempt no longer combines a backup with the change log.
+    If the event gives a reason, this reseed no longer combines a backup with the change log.
     """
     why = event_of(context, BackupDropped).why
     failures = _current_reseed(context).failures
@@ -294,17 +296,20 @@ def drop_backup(context: Context) -> Context:
 
 
 def choose_member_to_extend(context: Context) -> Context:
-    """Record which member must extend its snapshot from the change log."""
+    """Record which member must add the change log's newer writes to its snapshot for the reseed."""
     return context.update_reseed(seed=event_of(context, ExtensionNeeded).member)
 
 
 def clear_choice(context: Context) -> Context:
-    """Forget which member was chosen as the seed, so that the candidates are compared again."""
+    """Forget which member was to start the new cluster, so that the reseed chooses again."""
     return context.update_reseed(seed="")
 
 
 def choose_seed(context: Context) -> Context:
-    """Record the seed and its snapshot.  A snapshot of its own data is also queued as a backup."""
+    """Record the member that will start the new cluster (the seed), and the snapshot it will use.
+
+    A snapshot of its own data is also queued for upload as a backup.
+    """
     event = event_of(context, SeedChosen)
     context = _record_change_log_result(context, event.candidate)
     model = context.model
@@ -347,7 +352,10 @@ def _record_change_log_result(context: Context, best: Candidate) -> Context:
 
 
 def _revision_before_extension(model: Model, best: Candidate) -> int:
-    """Return the snapshot's revision before the change log was added, or 0 if nothing was added."""
+    """Return the revision of a survivor's snapshot before the change log was replayed into it.
+
+    Return 0 if there was no replay, or if it did not change the revision.
+    """
     report = report_of(model, best.member)
     original, extended = (report.snapshot, report.extended) if report else (None, None)
     if original is None or extended is None or extended.revision == original.revision:
@@ -359,7 +367,7 @@ def _revision_before_extension(model: Model, best: Candidate) -> int:
 
 
 def make_seed_the_cluster(context: Context) -> Context:
-    """Replace the old cluster with the verified seed."""
+    """Finish the reseed: replace the old cluster with the one that the chosen member started."""
     reseed = _current_reseed(context)
     seed = context.model.record.member(reseed.seed)
     assert seed is not None
@@ -367,7 +375,7 @@ def make_seed_the_cluster(context: Context) -> Context:
 
 
 def discard_failed_seed(context: Context) -> Context:
-    """Rule out the seed that failed, and prepare to try again in a new generation."""
+    """Rule out the member that failed to start the new cluster (the seed), and prepare to retry."""
     reseed = _current_reseed(context)
     why = event_of(context, SeedFailed).why
     failure = {reseed.seed: why}
@@ -393,13 +401,14 @@ def discard_failed_seed(context: Context) -> Context:
 
 
 def release_members(context: Context) -> Context:
-    """Let all members start etcd on their own data again.
+    """Abandon the reseed, and let all members start etcd on their own data again.
 
     The command has a new generation, so that executors ignore older commands that arrive late.
     """
     why = event_of(context, ReleaseNeeded).why
     point = _current_reseed(context).point
     if point is not None and _current_reseed(context).cluster_was_serving:
+        # This reseed was a restore over a running cluster, so report that restore as failed.
         failed_rollback = Rollback(source=Source(name=point.name), since=context.now, failure=why)
         context = context.update(rollback=failed_rollback)
     if stopped := held_names(context.model):
@@ -415,7 +424,7 @@ def release_members(context: Context) -> Context:
 def remember_restarts(context: Context) -> Context:
     """Remember that the stopped members are being restarted, in the hope that they form a quorum.
 
-    If they do not, the next attempt reseeds instead of restarting them again.
+    If they do not, the next reseed goes ahead instead of restarting them again.
     """
     return _mark_restarted(context, held_names(context.model))
 
@@ -430,7 +439,7 @@ def _mark_restarted(context: Context, names: Iterable[str]) -> Context:
 
 
 def count_failure(context: Context) -> Context:
-    """Count the failure, so that the next attempt waits longer."""
+    """Count an abandoned reseed and save why it failed, so that the next reseed waits longer."""
     why = event_of(context, Abandoned).why
     failures = context.model.record.reseed_failures + 1
     return context.update_record(
@@ -441,6 +450,7 @@ def count_failure(context: Context) -> Context:
 def stop_awaiting_release(context: Context) -> Context:
     """Stop waiting for the executors that have not confirmed that etcd may run again."""
     names = event_of(context, ReleaseUnconfirmed).members
+    # The reseed waits for no member that is listed as `disobedient`.
     return context.update_reseed(disobedient=(*_current_reseed(context).disobedient, *names))
 
 
@@ -460,6 +470,7 @@ def _current_reseed(context: Context) -> Reseed:
 
 
 def _start_new_generation(context: Context) -> Context:
+    """Give the reseed a new generation number, so that executors ignore its earlier commands."""
     generation = context.model.record.next_generation
     context = context.update_record(attempted_generation=generation)
     return context.update_reseed(generation=generation)
@@ -471,7 +482,7 @@ def _reset_write_probe(context: Context) -> Context:
 
 
 def is_rollback(context: Context) -> bool:
-    """Return whether the new attempt rolls a running cluster back to a backup."""
+    """Return whether the reseed that is beginning restores a backup over a running cluster."""
     return event_of(context, Begun).point is not None
 
 

@@ -40,9 +40,9 @@ def _in_stage(model: Model, stage: ReseedStage) -> bool:
 
 
 def _best_candidate(model: Model) -> Candidate | None:
-    """Return the best candidate for the seed, or None until etcd is stopped on all members.
+    """Return the best surviving member to reseed from.
 
-    The result is also None if that candidate has no snapshot.
+    Return None until etcd is stopped on all reachable members, or if that member has no snapshot.
     """
     if not _in_stage(model, ReseedStage.HOLDING) or not_held(model):
         return None
@@ -51,12 +51,13 @@ def _best_candidate(model: Model) -> Candidate | None:
 
 
 def is_reading_newer_copy(model: Model) -> bool:
-    """Return whether the scheduler is reading a backup or change log newer than the members' data.
+    """Return whether a reseed is reading a backup or change log that is newer than the members.
 
     A repeated read after a failure does not count.
     """
     search = change_log.last_search(model)
     if model.under_way(c.FindStoredChanges) and search is not None and not search.failure:
+        # True if the log is known to go beyond the revisions that were found so far.
         return change_log.last_revision(model) > search.continuation.last
     return bool(model.under_way(c.CheckBackup)) and model.unread_backup is None
 
@@ -64,17 +65,22 @@ def is_reading_newer_copy(model: Model) -> bool:
 def retry_failed_reads(context: Context) -> Context:
     """Between reseed attempts, try again to read a backup or change log that was unreadable."""
     model = context.model
-    search = change_log.failed_search(context.model)
+    failed_log_read = change_log.failed_search(context.model)
     if model.unread_backup is not None:
         context = _request_backup_check(context, model.unread_backup.source)
-    return context if search is None else _search_backup_target(context, search.continuation.after)
+    # `continuation.after` is the revision after which the failed read began.
+    return (
+        context
+        if failed_log_read is None
+        else _search_backup_target(context, failed_log_read.continuation.after)
+    )
 
 
 # The change log
 
 
 def search_change_log(context: Context) -> Context:
-    """Search the change log for revisions that the best candidate for the seed lacks.
+    """Search the change log for revisions that the best surviving member lacks, for a reseed.
 
     The scheduler's memory is searched first, and the backup target only if it may have more.
     """
@@ -104,16 +110,16 @@ def _search_backup_target(context: Context, after: int) -> Context:
 
 
 def handle_changes_found(context: Context) -> Context:
-    """Remember which revisions the change log can add to the best seed candidate's snapshot.
+    """Remember which revisions the change log can add to the best surviving member's snapshot.
 
-    A result that arrives while a snapshot is being extended is dropped.  The search is repeated
-    afterwards.
+    A result that arrives while revisions are already being added to a snapshot is dropped.  The log
+    is searched again afterwards.
     """
     event = event_of(context, e.ChangesFound)
     model = context.model
     read_from_backup_target = event.found.stored
     if read_from_backup_target and change_log.failed_search(model) is not None:
-        # The last attempt could not read the log.  Now it is readable, so forget that failure.
+        # The last reseed could not read the log.  Now it is readable, so forget that failure.
         return context.update(log_search=None)
     best = _best_candidate(model)
     record = model.record
@@ -134,11 +140,12 @@ def handle_log_search_failure(context: Context, _command: c.Command) -> Context:
 
 
 def publish_changes(context: Context) -> Context:
-    """Request the URL from which the candidate downloads the revisions that it lacks."""
+    """Request a URL from which the reseed's chosen member downloads the revisions that it lacks."""
     model = context.model
     search = change_log.last_search(context.model)
     if search is None or model.restore_view.url or model.under_way(c.PublishChanges):
         return context
+    # `search.continuation` is the range of those revisions that was found in the change log.
     command = c.PublishChanges(
         cluster_id=model.record.cluster_id,
         after=search.continuation.after,
@@ -150,9 +157,10 @@ def publish_changes(context: Context) -> Context:
 
 
 def handle_changes_published(context: Context) -> Context:
-    """Remember the download URL of the revisions, or revoke it if they are no longer needed."""
+    """Remember the URL of the change log revisions for a reseed, or revoke it if not needed now."""
     event = event_of(context, e.ChangesPublished)
     model = context.model
+    # EXTENDING is the stage in which a member adds the range `continuation` to its snapshot.
     search = change_log.last_search(model) if _in_stage(model, ReseedStage.EXTENDING) else None
     published_range = (event.after, event.last)
     if search is None or (search.continuation.after, search.continuation.last) != published_range:
@@ -164,7 +172,7 @@ def handle_changes_published(context: Context) -> Context:
 
 
 def _backup_newer_than_survivors(model: Model) -> Manifest | None:
-    """Return a backup that is newer than the best candidate's snapshot, or None.
+    """Return a backup that is newer than the best surviving member's snapshot, or None.
 
     The result is also None until the change log in memory has been searched.  That log may have the
     same revisions, and make the backup unnecessary.
@@ -178,7 +186,7 @@ def _backup_newer_than_survivors(model: Model) -> Manifest | None:
 
 
 def _source_for(model: Model, backup: Manifest) -> Source:
-    """Return a `Source` for `backup`.  It includes the whole change log if the log is usable."""
+    """Return what the reseed restores: `backup`, plus its whole change log if that is usable."""
     assert model.record.reseed is not None
     log_enabled = model.settings.change_log_interval
     log_usable = change_log.NOT_RESTORED not in model.record.reseed.failures
@@ -247,14 +255,14 @@ def handle_newer_backup_unreadable(context: Context, source: Source, reason: str
 def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Context:
     """Start the new cluster from the verified backup, instead of from a surviving member's data.
 
-    A backup that was extended from the change log is rejected if it ends at too old a revision.
+    A backup plus its change log is rejected if together they end at too old a revision.
     """
     best = _best_candidate(context.model)
     point = event.point
     assert best is not None
     assert best.snapshot is not None
-    # Say the best member's data ends at revision 100, and the change log has extended its snapshot
-    # to 120.  Then the backup must reach 120.  Without that extension, it must reach 101.
+    # Say the best member's data ends at revision 100, and the change log has brought its snapshot
+    # to 120.  Then the backup must reach 120.  If the log added nothing, it must reach 101.
     min_useful_revision = max(best.snapshot.committed_revision, best.own_revision + 1)
     uses_change_log = event.source.at is not None
     if uses_change_log and point.revision < min_useful_revision:
@@ -271,11 +279,12 @@ def handle_newer_backup_damaged(context: Context, event: e.BackupDamaged) -> Con
     known_damaged = change_log.damaged_segments(context.model)
     is_new_segment = event.name.endswith(SEGMENT_SUFFIX) and event.name not in known_damaged
     name = event.name if is_new_segment else event.source.name
+    # Despite its name, `member` may be any source of data that the reseed must not use.
     return decide(RESEED, context, CandidateFailed(member=name, why=event.reason))
 
 
 def drop_unpublishable_backup(context: Context) -> Context:
-    """Drop the seed's backup if it includes the change log, after publishing it has failed.
+    """Give up a reseed's backup-plus-change-log snapshot that could not be offered for download.
 
     The log's last revisions may have been only in the previous scheduler's memory.  After a
     failover, the same snapshot then cannot be built again.

@@ -28,7 +28,7 @@ from etcdmesos.protocol.orders import Order
 
 
 def send_executor_commands(context: Context) -> Context:
-    """Send each reachable member its command, if that is new or due to be repeated."""
+    """Send each reachable member its reseed command, if that is new or due to be repeated."""
     view = context.model.reseed_view
     reachable_tasks = {m.tasks[-1].id for m in reachable_members(context.model)}
     unreachable_recipients = view.sent_commands.keys() - reachable_tasks
@@ -71,7 +71,7 @@ def _send_if_due(context: Context, member: Member, command: Order) -> Context:
 
 
 def _command_for(model: Model, member: Member, now: float) -> Order | None:
-    """Return the command that the member's executor must carry out now, if there is one."""
+    """Return the command for the member's executor in the reseed's current stage, or None."""
     reseed = model.record.reseed
     fields = command_fields(model, member)
     assert reseed is not None
@@ -83,8 +83,10 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
             else None
         )
     if reseed.stage is ReseedStage.RELEASING:
+        # The reseed was abandoned, so etcd may run on its old data again.
         released = is_released(model, member)
         return None if released else orders.Release(**fields, in_force=model.record.generation)
+    # The chosen member (`seed`) gets a snapshot, adds the change log, and starts the new cluster.
     if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
         if reseed.backup_to_fetch is None:
             return orders.MeasureCopy(**fields)
@@ -103,7 +105,7 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
 def fetch_backup_command(
     model: Model, member: Member, point: RestorePoint, seconds: float
 ) -> orders.FetchBackup | None:
-    """Return the command to fetch `point` within `seconds`, or None until it has a download URL."""
+    """Return the command to download the backup `point`, or None until it has a URL."""
     if not model.restore_view.url:
         return None
     return orders.FetchBackup(
@@ -118,7 +120,8 @@ def fetch_backup_command(
 
 
 def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnapshot | None:
-    """Return the command to apply the change log, or None until the log has a download URL."""
+    """Return the command to replay the change log into a snapshot, or None until it has a URL."""
+    # `search.continuation` is the part of the log that is newer than the member's snapshot.
     search = change_log.search_for(model, member)
     if search is None or not model.restore_view.url:
         return None

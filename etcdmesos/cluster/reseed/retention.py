@@ -47,7 +47,7 @@ def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | 
         command = gate.discard_command(model, DeleteSetAside(member, before=oldest_generation), now)
     if command is None and (report is None or report.standing is ExecutorState.SEEDED):
         # With generation 0 nothing is deleted, but the executor reports its files.  The command
-        # also tells a seed that the reseed has succeeded.  Until then, the seed keeps the files for
-        # returning to its old data.
+        # also tells the member that started the new cluster (SEEDED) that the reseed has succeeded.
+        # Until then, that member keeps the files for returning to its old data.
         command = gate.discard_command(model, DeleteSetAside(member, before=0), now)
     return None if command is None else executor_message(member, command)

@@ -37,9 +37,10 @@ class SeedFailure:
 def check_seed(
     model: Model, seed: Member, since: float, timeout: float, now: float
 ) -> SeedFailure | NotYet | None:
-    """Return None if the seed is verified, SeedFailure if it is to be discarded, or else NotYet.
+    """Check whether `seed`, the first member of a reseeded or restored cluster, serves.
 
-    The seed has `timeout` seconds from `since` to start serving.
+    Return None if it does, SeedFailure if it has failed and may be discarded, or else NotYet.  It
+    has `timeout` seconds from `since` to start serving.
     """
     if (
         seed_started(model, seed)
@@ -56,9 +57,10 @@ def check_seed(
 
 
 def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -> str:
-    """Return why the seed has failed, or "".  The text completes "etcd-1 ...".
+    """Return why the member `seed` failed to start the new cluster, or "".
 
-    `expired_timeout` is the seed's timeout in seconds if that has passed, and otherwise None.
+    The text completes "etcd-1 ...".  `expired_timeout` is the member's timeout in seconds if that
+    has passed, and otherwise None.
     """
     if model.has_exited(seed):
         return f"exited while it was the seed member: {model.tasks[seed.tasks[-1].id].explanation}"
@@ -76,7 +78,7 @@ def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -
 
 
 def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
-    """Return the first check that the seed has not passed yet, or None if it has passed all."""
+    """Return why `seed` is not yet known to serve as a new one-member cluster, or None if it is."""
     health = _new_cluster_health(model, seed)
     listing = model.membership.member_list
     progress = model.write_probe
@@ -96,7 +98,7 @@ def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
 
 
 def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
-    """Return the seed's latest status if that comes from the new cluster, or else None.
+    """Return the latest status of `seed`, which starts a new cluster, if it is from that cluster.
 
     If the executor has reported the new cluster's ID, the status must have the same one.
     """
@@ -114,7 +116,7 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
 
 
 def plan_verification(context: Context, seed: Member) -> Context:
-    """Once the seed leads its new cluster, request its member list and a test write."""
+    """Once the new cluster's first member (`seed`) leads, request its member list and a write."""
     health = _new_cluster_health(context.model, seed)
     if health is None or health.leader != health.member_id:
         return context
@@ -122,7 +124,7 @@ def plan_verification(context: Context, seed: Member) -> Context:
 
 
 def _request_member_list(context: Context, seed: Member, health: MemberHealth) -> Context:
-    """Ask the seed for its member list, unless the new cluster's list is already known."""
+    """Ask the new cluster's first member (`seed`) for its member list, unless that is known."""
     view = context.model.membership
     if view.member_list is not None and view.member_list.cluster_id == health.cluster_id:
         return context
@@ -132,7 +134,7 @@ def _request_member_list(context: Context, seed: Member, health: MemberHealth) -
 
 
 def _request_test_write(context: Context, seed: Member) -> Context:
-    """Ask the seed to commit a write, unless it has done so or a probe is in progress."""
+    """Send a test write to the new cluster's first member, unless one succeeded or is pending."""
     progress = context.model.write_probe
     probing = context.model.under_way(ProbeProgress)
     if probing or (progress.committed_via == seed.name and progress.failing_since is None):

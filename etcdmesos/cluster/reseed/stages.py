@@ -87,12 +87,14 @@ def plan_reseed(context: Context) -> Context:
         )
     context = context if decision.until is None else context.wake_by(decision.until)
     if reseed.stage is ReseedStage.COPYING and reseed.undo_pending:
+        # A restore over a running cluster first backs up the data that it will replace.
         context = undo.plan_upload(context, reseed)
     elif reseed.stage is ReseedStage.COPYING and reseed.point is not None:
         context = publish_snapshot(
             context, reseed.point, _stage_deadline(context.model, copy_timeout(context.model))
         )
     if reseed.stage is ReseedStage.HOLDING:
+        # While etcd is kept stopped, look for data that is newer than the survivors'.
         context = look_for_data_if_awaited(context, decision.blocker)
         context = search_change_log(context)
         context = check_newer_backup(context)
@@ -103,7 +105,7 @@ def plan_reseed(context: Context) -> Context:
 
 
 def _update_stage_timer(context: Context) -> Context:
-    """Track how long this scheduler has observed the current stage without interruption.
+    """Track how long this scheduler has observed the reseed's current stage without interruption.
 
     The timer restarts when the stage changes, and after a gap in observation.
     """
@@ -129,6 +131,7 @@ def reset_stage_timers(context: Context) -> Context:
     model = context.model
     if model.reseed_view.stage is None and model.restore_view.stage is None:
         return context
+    # A `seen_at` of -inf looks like a gap in observation, which restarts a timer.
     return context.update(
         reseed_view=evolve(model.reseed_view, seen_at=-math.inf),
         restore_view=evolve(model.restore_view, seen_at=-math.inf),
@@ -142,7 +145,7 @@ def _kill_unconfirmed_members(context: Context, reseed: Reseed) -> Context:
 
 
 def _verify_started_seed(context: Context) -> Context:
-    """Probe the seed, if there is one and it has started."""
+    """Check that the first member of the new cluster serves, once that member has started."""
     seed = seed_of(context.model.record)
     if seed is None or not seed_started(context.model, seed):
         return context
@@ -163,7 +166,7 @@ def _finish_if_released(context: Context) -> Context:
 def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Return the next decision about the reseed, or NotYet.
 
-    The reasons to stop the attempt are checked before the rules of its current stage.
+    The reasons to abandon the reseed are checked before the rules of its current stage.
     """
     model = context.model
     if all_ended(model) and reseed.stage is not ReseedStage.SEEDING:
@@ -186,13 +189,13 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def _majority_returned(model: Model) -> bool:
-    """Return whether a majority is reachable now, but was not when the attempt began."""
+    """Return whether a majority is reachable now, but was not when the current reseed began."""
     loss = model.quorum_watch
     return loss is not None and loss.majority_reachable_since is None and majority_reachable(model)
 
 
 def _stage_deadline(model: Model, timeout: float) -> float:
-    """Return the time at which the current stage will have lasted `timeout` seconds."""
+    """Return the time at which the reseed's current stage will have lasted `timeout` seconds."""
     return model.reseed_view.since + timeout
 
 
@@ -202,7 +205,7 @@ def _confirmation_timeout(model: Model) -> float:
 
 
 def _decide_in_measuring(context: Context, _: Reseed) -> Decision | NotYet:
-    """Move on once every member that responds has saved a snapshot, failed, or timed out."""
+    """Continue the reseed once each responding member saved a snapshot, failed or timed out."""
     deadline = _stage_deadline(context.model, measure_timeout(context.model))
     if awaiting_snapshot(context.model) and context.now < deadline:
         return NotYet(deadline)
@@ -210,7 +213,10 @@ def _decide_in_measuring(context: Context, _: Reseed) -> Decision | NotYet:
 
 
 def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until etcd is stopped on all reachable members and a seed may start, or give up."""
+    """Decide the reseed's next step in the stage that stops (holds) etcd on all reachable members.
+
+    The reseed is abandoned if no member may start the new cluster in time.
+    """
     model = context.model
     timeout = _confirmation_timeout(context.model)
     reachable = reachable_members(model)
@@ -240,7 +246,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     extra_wait = 0.0 if reseed.cluster_was_serving else reseed_timeout(model)
     deadline = outcome.until or _stage_deadline(model, timeout + extra_wait)
     # Waiting does not remove these blockers.  If a newer copy of the data could not be used, the
-    # next attempt tries it again.
+    # next reseed tries it again.
     abandon_at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
     if context.now < deadline and outcome.reason.code not in abandon_at_once:
         return NotYet(deadline, outcome.reason)
@@ -248,10 +254,10 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
-    """Return the next step towards a seed, or what to wait for, once all members have stopped etcd.
+    """Return the reseed's next step, or what to wait for, once all members have stopped etcd.
 
-    The best candidate becomes the seed.  Before that, its data is copied if it has no snapshot, and
-    its snapshot is extended if the change log has newer revisions.
+    The best survivor (candidate) becomes the seed, which starts the new cluster.  First it gets a
+    snapshot if it has none, and any newer revisions from the change log are added to that.
     """
     stop_verdict = gate.permit(model, StopOldCluster(), now)
     if isinstance(stop_verdict, Wait):
@@ -261,6 +267,7 @@ def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wai
         return Wait(stop_verdict.reason or Reason(Code.NO_SECOND_CLUSTER))
     proven = not stop_verdict.unproven  # whether it is certain that the old cluster cannot serve
     if reseed.undo_pending:
+        # A restore over a running cluster first backs up the data that it will replace.
         return undo.choose_undo_source(model, reseed, proven=proven)
     best = next(iter(candidates(model)), None)
     if best is None:
@@ -281,14 +288,15 @@ def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wai
 
 
 def _no_candidate_reason(reseed: Reseed) -> str:
-    """Return why no member can be the seed, as in "no candidate was left (etcd-1 exited ...)"."""
+    """Return a text that says why none of the members can start the reseed's new cluster."""
     failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
     return f"no candidate was left ({failures or 'no member could be stopped'})"
 
 
 def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until the candidate has a snapshot, or rule it out if it fails to get one."""
+    """Wait until the member chosen for the reseed has a snapshot, or rule it out if that fails."""
     if reseed.undo_pending:
+        # This snapshot only backs up the data that a restore will replace.
         return undo.decide_while_saving(context, reseed)
     model = context.model
     member = context.model.record.member(reseed.seed)
@@ -314,25 +322,23 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member) -> bool:
-    """Return whether the fetch by `member` was the last way to recover the change log's writes.
+    """Return whether a failed download by `member` was the last way to use the change log.
 
-    The log is first added to a member's snapshot.  If that fails, the log is added to a backup, and
-    a member fetches the result.  If the only candidate's fetch fails too, the caller rules out the
-    backup and keeps the member.  The operator can then still accept the member's own snapshot.
+    A reseed first replays the log into a member's snapshot.  If that fails, it replays the log into
+    a backup, which a member downloads.  If the only usable member fails at that too, the caller
+    drops the backup and keeps the member, whose own snapshot the operator can still accept.
     """
     backup_uses_change_log = bool(reseed.survivor_revision)
-    replaces_extension = change_log.NOT_EXTENDED in reseed.failures and backup_uses_change_log
+    is_fallback = change_log.NOT_EXTENDED in reseed.failures and backup_uses_change_log
     candidate_members = [candidate.member for candidate in candidates(model)]
     only_candidate = candidate_members == [member] and member in reachable_members(model)
-    return (
-        replaces_extension and only_candidate and last_command_is(model, member, orders.FetchBackup)
-    )
+    return is_fallback and only_candidate and last_command_is(model, member, orders.FetchBackup)
 
 
 def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until the candidate has added the change log to its snapshot, or has failed to.
+    """Wait until the chosen member has added the change log to its snapshot, or has failed to.
 
-    After a failover, the new scheduler lets the candidate finish, and then searches the change log
+    After a failover, the new scheduler lets the member finish, and then searches the change log
     itself.
     """
     model = context.model
@@ -343,6 +349,7 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
         )
     if member not in reachable_members(model):
         return d.Extended()  # leave this stage, and compare the remaining candidates
+    # `search.continuation` is the range of revisions to add.
     search = change_log.search_for(model, member)
     report = report_of(model, member)
     idle = reports_state(model, member, ExecutorState.HELD)
@@ -366,23 +373,24 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def _has_snapshot(model: Model, member: Member) -> bool:
-    """Return whether `member` is a seed candidate with a snapshot to start the new cluster from."""
+    """Return whether `member` is eligible to start the new cluster, and has a snapshot for that."""
     return any(candidate.member == member and candidate.snapshot for candidate in candidates(model))
 
 
 def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
-    """Finish the reseed once the seed is verified, or discard a seed that has failed."""
+    """Finish the reseed once the new cluster's first member serves, or give that member up."""
     model = context.model
     seed = seed_of(context.model.record)
     assert seed is not None
     outcome = check_seed(model, seed, model.reseed_view.since, seed_timeout(model), context.now)
     if isinstance(outcome, SeedFailure):
         return d.SeedFailed(why=outcome.why)
+    # None means that the member has passed all checks.
     return outcome or d.SeedVerified()
 
 
 def _decide_in_releasing(context: Context, _: Reseed) -> Decision | NotYet:
-    """Finish once every member has confirmed that its etcd may run again, or has timed out.
+    """End an abandoned reseed once each member has confirmed that etcd may run, or has timed out.
 
     A member that never confirms is later replaced as usual.
     """
@@ -409,10 +417,10 @@ _DECIDE_BY_STAGE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | No
 
 
 def watch_quorum(context: Context) -> Context:
-    """Track a loss of quorum, and begin a reseed when the gate allows it."""
+    """Track a loss of quorum, and begin a reseed when the safety rules (`gate`) allow it."""
     context = track_quorum_loss(_finish_if_released(context))
     if context.model.reseed_view.stage is not None:
-        context = context.update(reseed_view=ReseedView())  # forget the last attempt's timers
+        context = context.update(reseed_view=ReseedView())  # forget the last reseed's timers
     model = context.model
     if model.quorum_watch is None or reseed_pending(model):
         return context
@@ -426,11 +434,15 @@ def watch_quorum(context: Context) -> Context:
 def begin_reseed(
     context: Context, why: str, *, unproven: bool, by_operator: bool = False, member: str = ""
 ) -> Context:
-    """Add a new reseed attempt to the record.  `plan_reseed` carries it out."""
+    """Add a new reseed to the record.  `plan_reseed` carries it out.
+
+    With `unproven`, it proceeds even if unreachable members could still serve.  `member` names the
+    member to reseed from, or is "" for the best one.
+    """
     begun = Begun(why=why, unproven=unproven, by_operator=by_operator, member=member)
     return decide(RESEED, context, begun).wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
 def seed_exited_or_timed_out(model: Model, seed: Member, now: float) -> bool:
-    """Return whether the seed has exited or timed out.  It is discarded if the gate allows it."""
+    """Return whether `seed`, the member that starts the new cluster, has exited or timed out."""
     return model.has_exited(seed) or now >= _stage_deadline(model, seed_timeout(model))

@@ -9,17 +9,17 @@ from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 
 def measure_timeout(model: Model) -> float:
-    """Return how many seconds the surviving members may take to save a snapshot."""
+    """Return the timeout of a reseed's MEASURING stage, in which members save snapshots."""
     return model.settings.measure_limit + _extra_seconds_for_size(model)
 
 
 def copy_timeout(model: Model) -> float:
-    """Return how many seconds the best candidate may take to get a snapshot."""
+    """Return the seconds that a reseed's chosen member may take to copy or download a snapshot."""
     return model.settings.copy_limit + _extra_seconds_for_size(model)
 
 
 def seed_timeout(model: Model) -> float:
-    """Return how many seconds a seed may take to restore its snapshot and start serving."""
+    """Return the seconds that a new cluster's first member has to restore its data and serve."""
     return model.settings.seed_limit + _extra_seconds_for_size(model)
 
 

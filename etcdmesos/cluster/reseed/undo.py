@@ -30,18 +30,19 @@ from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
 
 
 def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
-    """Choose the stopped member whose data becomes the backup that can undo a rollback.
+    """Choose the stopped member to back up, so that a restore over its cluster can be undone.
 
     The earlier undo backup (`reseed.before`) may lack the writes made just before etcd was stopped.
+    `proven`, which is only passed on, says that the old cluster certainly cannot serve.
     """
-    held = candidates(model)
+    stopped_members = candidates(model)
     if model.settings.backups is None:
         return d.Abandoned(why="this scheduler has no -backup-url for the undo backup")
-    if not _overlaps_every_quorum(model, held):
+    if not _overlaps_every_quorum(model, stopped_members):
         failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
         cause = failures or "too few members are left"
         return d.Abandoned(why=f"the undo backup could not be completed ({cause})")
-    for candidate in held:
+    for candidate in stopped_members:
         if (
             not candidate.member.corrupt
             and _copy_failure_key(candidate.member.name) not in reseed.failures
@@ -53,7 +54,7 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
 
 
 def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until the chosen member's data is saved as the undo backup, or rule that member out."""
+    """Before a restore replaces the data, wait for the chosen member's backup, or rule it out."""
     model = context.model
     member = model.record.member(reseed.seed)
     if member is None or member not in reachable_members(model):
@@ -69,7 +70,7 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
             transfer_timeout = model.settings.backups.timeout_for_size(source.snapshot.size)
             timeout += 2 * transfer_timeout  # upload and verify
     elif failure := command_failure(report_of(model, member), MeasureCopy):
-        # Rule out only the member's data.  The member can still restore the backup as the seed.
+        # Rule out only the member's data.  The member can still carry out the restore.
         return d.CandidateFailed(
             member=_copy_failure_key(member.name), why=f"cannot be copied: {failure}"
         )
@@ -81,7 +82,7 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def plan_upload(context: Context, reseed: Reseed) -> Context:
-    """Upload the chosen member's snapshot as the rollback's undo backup, once it is ready."""
+    """Upload the chosen member's snapshot once it is ready, so that the restore can be undone."""
     member = context.model.record.member(reseed.seed)
     source = candidate_of(context.model, member) if member is not None else None
     if source is None or source.snapshot is None:
@@ -113,15 +114,15 @@ def _log_is_committed(model: Model, source: Candidate) -> bool:
 
 
 def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:
-    """Return whether the log of `source` is known to have every acknowledged write."""
+    """Return whether the stopped member `source` is known to have every acknowledged write."""
     members = model.record.members
-    held = candidates(model)
+    stopped_members = candidates(model)
     some_member_was_skipped = any(
         member.corrupt or _copy_failure_key(member.name) in reseed.failures for member in members
     )
     # Without a commit index, it is unknown how far the member's log reaches.
-    readable = [candidate for candidate in held if candidate.position.commit_index]
-    if not some_member_was_skipped and readable == held:
+    readable = [candidate for candidate in stopped_members if candidate.position.commit_index]
+    if not some_member_was_skipped and readable == stopped_members:
         return True  # `source` was the best when it was chosen, even if others have been lost since
     # A quorum stored each acknowledged write.  So `source` has them all if every quorum includes a
     # member whose log is no newer than the log of `source`.
@@ -157,7 +158,7 @@ def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) ->
 
 
 def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:
-    """Return whether each acknowledged write is in the log of at least one of these members."""
+    """Return whether each acknowledged write is on at least one of the stopped members `held`."""
     names = frozenset(candidate.member.name for candidate in held)
     # If no quorum can form without these members, every quorum included one of them.
     return quorum_impossible(configurations(model.record), dead=frozenset(), held=names)

@@ -23,7 +23,10 @@ from etcdmesos.cluster.volumes import retire_volumes
 
 
 def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
-    """Make the verified `seed` the cluster.  The other members later join it as learners."""
+    """Finish the restore: `seed`, which restored the backup, becomes the cluster's only member.
+
+    New members later join it as learners.
+    """
     record = context.model.record
     view = context.model.member_view(seed.name)
     assert view.latest is not None
@@ -72,10 +75,10 @@ def _history_entry(context: Context, restore: Restore, seed: Member) -> Complete
 
 
 def _former_cluster_state(model: Model, point: RestorePoint) -> str:
-    """Return CLOSED if the backed-up cluster was read-only at `point`, so that no write is missing.
+    """Return whether the backed-up cluster was read-only (CLOSED), so that no write is missing.
 
-    NOT_CLOSED means that it may have later writes, and becomes "" if the change log is off.  The
-    result is always "" if the restore replaces this scheduler's own cluster.
+    NOT_CLOSED means that it may have writes after `point`.  "" means that there is nothing to
+    report: the restore replaces this scheduler's own cluster, or the change log is off.
     """
     replaces_own_cluster = model.record.served
     if replaces_own_cluster:

@@ -134,7 +134,7 @@ def older_backup_allowed(context: Context) -> bool:
 
 
 def has_attempts_left(context: Context) -> bool:
-    """Return whether another attempt is allowed after the current one."""
+    """Return whether the restore may be tried again if the current attempt fails."""
     return _current_restore(context).attempts + 1 < context.model.settings.restore.attempts
 
 
@@ -207,7 +207,7 @@ def revert_restore(context: Context) -> Context:
 
 
 def defer_restore(context: Context) -> Context:
-    """Set the restore aside, so that it begins again after a search for the lost members' data."""
+    """Postpone the restore until the lost members' disks have been checked for data once more."""
     return context.update_record(deferred_restore=_current_restore(context))
 
 
@@ -225,12 +225,12 @@ def launch_member(context: Context) -> Context:
 
 
 def make_seed_the_cluster(context: Context) -> Context:
-    """Make the verified seed, which is the only member, the cluster."""
+    """Finish the restore: the member that restored the backup becomes the new cluster."""
     return cut_over(context, _current_restore(context), context.model.record.members[0])
 
 
 def begin_member_removal(context: Context) -> Context:
-    """Record that the failed member is being removed.  `tasks/stopping.py` then kills its task."""
+    """Mark the member that failed to restore the backup for removal, so that its task is killed."""
     members = tuple(advance_member(m, "removal_begun") for m in context.model.record.members)
     agent_failures = back_off_from_failed_agents(context.model, context.now)
     context = context.update(agent_failures=agent_failures).update_record(members=members)
@@ -238,7 +238,7 @@ def begin_member_removal(context: Context) -> Context:
 
 
 def forget_member(context: Context) -> Context:
-    """Remove the failed member from the record.  If its task returns, it is killed."""
+    """Forget the member that failed to restore the backup.  If its task returns, it is killed."""
     task_ids = [task.id for member in context.model.record.members for task in member.tasks]
     context = retire_volumes(context, context.model.record.members, disposable=True)
     return context.update_record(members=()).update(
@@ -249,7 +249,7 @@ def forget_member(context: Context) -> Context:
 
 
 def count_failed_attempt(context: Context) -> Context:
-    """Count a failed attempt, and record why it failed."""
+    """Count a failed attempt to restore the backup, and record why it failed."""
     why = event_of(context, Failure).why
     return context.update_restore(attempts=_current_restore(context).attempts + 1, failure=why)
 

@@ -36,7 +36,7 @@ def _restore_in_stage(context: Context, stage: RestoreStage) -> Restore | None:
 
 
 def _rollback_awaits_check(context: Context, source: Source) -> bool:
-    """Return whether a requested rollback is waiting for the backup `source` to be verified."""
+    """Return whether a restore over the running cluster waits for `source` to be verified."""
     request = context.model.pending_rollback()
     return request is not None and request.point is None and request.source == source
 
@@ -91,7 +91,7 @@ def handle_snapshot_published(context: Context) -> Context:
 
 
 def _point_to_fetch(context: Context) -> RestorePoint | None:
-    """Return the backup that a member must fetch in the current stage, or None."""
+    """Return the backup that a member must download now for a restore or reseed, or None."""
     reseed = context.model.record.reseed
     restore = _restore_in_stage(context, RestoreStage.FETCHING)
     if reseed is None:
@@ -101,7 +101,7 @@ def _point_to_fetch(context: Context) -> RestorePoint | None:
 
 
 def handle_restore_command_failure(context: Context, command: c.Command) -> Context:
-    """Handle the failure of a command to check or publish a backup."""
+    """Handle the failure to verify a backup, or to offer it to a member for download."""
     reason = getattr(context.event, "reason", "")
     error_type = getattr(context.event, "error_type", Exception)
     restore = _restore_in_stage(context, RestoreStage.CHOOSING)

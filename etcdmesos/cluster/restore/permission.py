@@ -64,7 +64,7 @@ def parse_backup_source(model: Model, text: str) -> Source:
 
 
 def required_origin(model: Model, source: Source) -> str:
-    """Return the framework that must have taken the backup, or "" if any framework will do.
+    """Return the ID hash of the framework that must have taken the backup, or "" for any.
 
     A lost cluster must use its own backups, because other clusters of the same name may share the
     backup target.  A new cluster may use any.
@@ -80,6 +80,7 @@ def expected_backup(model: Model, source: Source) -> str:
     The lookup fails if the target lacks that backup.  Otherwise an incomplete listing could make an
     older backup pass for the latest.
     """
+    # `source.own` is true for a plain `latest`.
     return notes_of(model.record).newest_backup if source.own else ""
 
 

@@ -42,20 +42,26 @@ def external_members_blocker(model: Model) -> Reason | None:
 
 
 def begin_rollback(context: Context, source: Source, *, older: bool) -> Context:
-    """Start preparing a rollback to `source`.  `plan_rollback` carries it out."""
+    """Start to prepare restoring `source` over the running cluster; `plan_rollback` continues.
+
+    With `older`, an older backup may be used if the newest is damaged.
+    """
     request = Rollback(source=source, allow_older=older, since=context.now, seen_at=context.now)
     return context.update(rollback=request).wake_by(context.now + NEXT_STEP_DELAY)
 
 
 def abandon_rollback(context: Context, why: str) -> Context:
-    """Mark the requested rollback as failed.  No member was stopped, so etcd is unchanged."""
+    """Fail the requested restore over the running cluster.  No member has been stopped yet."""
     request = context.model.rollback
     assert request is not None
     return context.update(rollback=evolve(request, failure=why))
 
 
 def plan_rollback(context: Context) -> Context:
-    """Take the next step of a rollback: check its backup, take the undo backup, or stop etcd."""
+    """Take the next step towards restoring a backup over the running cluster.
+
+    The steps are: verify that backup, back up the current data for an undo, and stop etcd.
+    """
     model = context.model
     now = context.now
     request = model.pending_rollback()
@@ -117,7 +123,7 @@ def rollback_check_command(
 
 
 def _request_undo_backup(context: Context, request: Rollback) -> Context:
-    """Request a backup of the cluster's current data.  `plan_backups` takes it."""
+    """Request a backup of the cluster's current data, with which the restore can be undone."""
     view = context.model.backups
     request = evolve(
         request, undo_requested_at=context.now, failed_backups_before=view.failed_count

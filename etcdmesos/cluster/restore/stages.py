@@ -91,7 +91,7 @@ def _data_returned(context: Context) -> bool:
     if restore is None or restore.by_operator or restore.stage not in _STAGES_BEFORE_LAUNCH:
         return False
     if model.record.served and model.stray_tasks():
-        return True  # before the next restore, the gate finds out what data these tasks have
+        return True  # the data of these unknown tasks is examined before the next restore
     # Check whether a member could be restarted if the restore were reverted.
     model_without_restore = evolve(d.revert_restore(context).model, phase="lost")
     restart = next_restart(model_without_restore, context.now)
@@ -99,10 +99,10 @@ def _data_returned(context: Context) -> bool:
 
 
 def _update_stage_timer(context: Context) -> Context:
-    """Track how long this scheduler has observed the current stage without interruption.
+    """Track how long this scheduler has observed the restore's current stage without a gap.
 
-    When the stage changes, and after a gap in observation, the timer restarts and the download URL
-    is revoked.
+    When the stage changes, and after a gap in observation, the timer restarts and the snapshot's
+    download URL is revoked.
     """
     model = context.model
     now = context.now
@@ -192,7 +192,7 @@ def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet
 
 
 def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
-    """Finish the restore once the seed is verified, or decide that the seed has failed."""
+    """Finish the restore once the member that restored the backup serves, or give it up."""
     model = context.model
     seed = context.model.record.members[0]
     outcome = check_seed(
@@ -200,11 +200,12 @@ def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
     )
     if isinstance(outcome, SeedFailure):
         return d.MemberFailed(why=f"{seed.name} on {seed.hostname} {outcome.why}")
+    # None means that the member has passed all checks.
     return outcome or d.SeedVerified()
 
 
 def _decide_in_ending(context: Context, restore: Restore) -> Decision | NotYet:
-    """Wait until the failed member has exited, or Mesos reports it as unreachable."""
+    """Wait until the member that failed to restore the backup has exited or is unreachable."""
     return (
         d.MemberGone(why=restore.failure)
         if all_tasks_dead_or_unreachable(context.model)

@@ -26,7 +26,10 @@ from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 def begin_restore(
     context: Context, source: Source, why: str, *, older: bool, by_operator: bool = False
 ) -> Context:
-    """Add a new restore to the record.  `plan_restore` carries it out."""
+    """Add a new restore to the record.  `plan_restore` carries it out.
+
+    With `older`, an older backup may be used if the newest is damaged.
+    """
     begun = Begun(source=source, why=why, older=older, by_operator=by_operator)
     return decide(RESTORE, context, begun).wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
@@ -49,7 +52,7 @@ def restore_if_new(context: Context) -> Context:
 
 
 def restore_if_lost(context: Context) -> Context:
-    """Restore a lost cluster from its newest backup, if -restore-policy and the gate allow that."""
+    """Restore a lost cluster from its newest backup, if -restore-policy and safety allow it."""
     verdict = gate.permit(context.model, RestoreLost(), context.now)
     if isinstance(verdict, Wait):
         context = look_for_data_if_awaited(context, verdict.reason)

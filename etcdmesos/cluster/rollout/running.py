@@ -157,9 +157,9 @@ def _is_marked_for_update(member: Member) -> bool:
 
 
 def _update_still_needed(model: Model) -> bool:
-    """Return whether a marked member still differs from the flags, or is already being removed.
+    """Return whether the member being updated still differs from the flags, or is being removed.
 
-    It no longer differs if the operator has reverted the flags.
+    It no longer differs if the operator has reverted the scheduler's flags.
     """
     outdated_names = outdated_voters(model)
     marked = [m for m in model.record.members if _is_marked_for_update(m)]
@@ -174,9 +174,9 @@ def _next_member(model: Model, now: float) -> Member | None:
 
 
 def rollout_backup_blocker(model: Model, now: float) -> Reason | None:
-    """Return a reason if the next update waits for a backup, or else None.
+    """Return a reason if the rollout waits for a backup before its next member, or else None.
 
-    An undo does not require a backup, because the rollout may be what made backups fail.
+    Undoing a rollout needs no backup, because the rollout may be what made backups fail.
     """
     rollout = model.record.rollout
     if rollout is None or rollout.paused or rollout.stopped or model.phase != "healthy":
@@ -239,8 +239,8 @@ def _clear_update_marks(context: Context) -> Context:
 def _reason_to_stop(model: Model) -> str:
     """Return why the rollout must stop, or "" if it may continue.
 
-    It stops when a member does not come back, and an undo may then help.  An undo stops when it is
-    no longer possible.
+    A rollout stops when new or restarted members fail.  One that is being undone stops only if the
+    earlier settings can no longer be used.
     """
     rollout = model.record.rollout
     is_being_undone = rollout is not None and rollout.undone

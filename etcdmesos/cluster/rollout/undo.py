@@ -58,7 +58,8 @@ def most_common_launch_config(record: Record) -> Mapping[str, str]:
 
 
 def flag_settings_of(model: Model) -> Settings:
-    """Return the settings from this scheduler's flags, even while an undo has replaced them."""
+    """Return the settings from this scheduler's flags, even while a rollout is being undone."""
+    # `flag_settings` is set only while `settings` has the values from before a rollout.
     return model.flag_settings or model.settings
 
 
@@ -98,7 +99,7 @@ def undo_blocker(model: Model) -> Reason | None:
 def select_launch_settings(context: Context) -> Context:
     """Choose the settings for launching members: the flags, or those from before the rollout.
 
-    While `Model.settings` has the earlier settings, the flags are put aside in `flag_settings`.
+    While `Model.settings` has the earlier settings, `flag_settings` keeps those from the flags.
     """
     model = context.model
     uses_former = model.flag_settings is not None

@@ -114,10 +114,12 @@ class Labels:
 
     @property
     def generation(self) -> int:
+        """Return the cluster's generation at the launch.  Each reseed or restore raises it."""
         return int(self.texts["generation"])
 
     @property
     def epoch(self) -> int:
+        """Return the epoch of the scheduler that launched the task.  Each failover raises it."""
         return int(self.texts["epoch"])
 
     @property

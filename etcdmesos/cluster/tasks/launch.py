@@ -128,11 +128,11 @@ def _volume_role_entry(place: Placement) -> dict[str, str]:
     """Return the launch config entry that names the volume's Mesos role, or {} without a volume."""
     if place.volume is None:
         return {}
-    tags = place.volume.tags
-    role = tags.get("role", "*")
+    mesos_fields = place.volume.tags
+    role = mesos_fields.get("role", "*")
     if role == "*":
         # The disk is not reserved yet.  It will be, for the role that it was offered to.
-        role = tags.get("allocation_info", {}).get("role", "")
+        role = mesos_fields.get("allocation_info", {}).get("role", "")
     return {ROLE: role}
 
 
@@ -166,7 +166,7 @@ def server_task(
     """
     task = member.tasks[-1]
     secure = member.scheme == "https"
-    # Peers cannot reach a member at a new address, so its etcd starts there only as a seed.
+    # Peers cannot reach a member at a new address, so etcd starts there only for a new cluster.
     seed = seed_of(record)
     only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
     # If this is true, the executor does not start etcd until it is told to restore a snapshot.

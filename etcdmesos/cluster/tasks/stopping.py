@@ -45,7 +45,7 @@ def plan_kills(context: Context) -> Context:
 
 
 def stop_tasks(context: Context, members: Iterable[Member], *, force: bool = False) -> Context:
-    """Kill the tasks of `members`, as far as the gate allows."""
+    """Kill those tasks of `members` that the safety rules (`gate`) allow to be killed."""
     for act in _stop_acts(context.model, members, force=force):
         context = gate.stop_task(context, act)
     return context
@@ -60,7 +60,7 @@ def _stop_acts(
 
 
 def stray_kill_blockers(model: Model, now: float) -> Iterator[Reason]:
-    """Yield the gate's blocker for each stray task that may not be killed."""
+    """Yield a reason for each task that the record does not list, but that may not be killed."""
     for status in model.stray_tasks().values():
         if (reason := gate.blocker(model, StopTask.of(status), now)) is not None:
             yield reason
