@@ -51,6 +51,7 @@ class PowerLost(Fault):
         return any(host.up for host in world.hosts.all())
 
     def inject(self, world: Any) -> None:
+        """Power off a random machine for `seconds`."""
         host = chosen([host for host in world.hosts.all() if host.up], self.pick)
         host.power_off()
         world.undo_after(self.seconds, lambda: world.power_on(host))
@@ -64,6 +65,7 @@ class CutOff(Fault):
         return len(world.hosts.all()) > 1
 
     def inject(self, world: Any) -> None:
+        """Block a random machine's outgoing traffic, incoming traffic or both for `seconds`."""
         network: Network = world.network
         name = chosen(world.hosts.all(), self.pick // 3).name
         others = [other for other in network.endpoints if other != name]
@@ -85,9 +87,11 @@ class MessagesLost(Fault):
     """Some requests and responses are lost, and others are delayed."""
 
     def available(self, world: Any) -> bool:
+        """Return whether no other fault is dropping or delaying messages."""
         return world.network.fate is None
 
     def inject(self, world: Any) -> None:
+        """Drop or delay messages at random for `seconds`."""
         random = world.random
 
         def fate(_message: Message, _source: str, _target: str) -> float | None:
@@ -120,6 +124,7 @@ class _ProgramFault(Fault):
         return any(program.running and not program.paused for program in world.programs)
 
     def inject(self, world: Any) -> None:
+        """Apply the fault to a running program that the random number `pick` selects."""
         running = [program for program in world.programs if program.running and not program.paused]
         self.hit(world, chosen(running, self.pick), self.pick // len(running))
 
@@ -152,6 +157,7 @@ class CrashesAtCommand(_ProgramFault):
     commands."""
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
+        """Make `program` crash just before a random one of its next seven commands."""
         commands_left = pick % 7
 
         def should_crash(_command: object) -> bool:
@@ -167,6 +173,7 @@ class CrashesAtSave(_ProgramFault):
     """The program crashes just before or during the n-th save from now."""
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
+        """Make `program` crash just before (odd `pick`) or during one of its next four saves."""
         save_number = 1 + pick // 2 % 4
         seconds_into_save = None if pick % 2 else pick // 8 % 3 / 1000
         program.crash_at_save(save_number, seconds_into_save)

@@ -80,7 +80,7 @@ class Oracle:
             raise TypeError(f"oracle {self.name} is async and would never run; use a plain def")
 
     def complaints(self, ledger: Ledger, fact: Fact) -> Iterator[str]:
-        """Yield a message for each violation that the function yields or returns."""
+        """Run this oracle on the observed event `fact`, and yield a message per violation."""
         verdict: Any = self.judge(ledger, fact)
         if hasattr(verdict, "__iter__") and not isinstance(verdict, str):
             verdict = yield from verdict  # a generator can also return a verdict
@@ -99,11 +99,11 @@ class Ledger(Protocol):
     """The number of facts that each oracle has checked."""
 
     def hear(self, fact: Any, /) -> None:
-        """Note what a process has learned from `fact`.  This runs before the oracles."""
+        """Record what a process has learned from the event `fact`, before oracles check it."""
         ...
 
     def note(self, fact: Any, /) -> None:
-        """Note the effects of `fact`.  This runs after the oracles."""
+        """Record the effects of the event `fact`, after the oracles have checked it."""
         ...
 
 
@@ -118,7 +118,7 @@ class Judge:
         ledger.checks.update((oracle.name, 0) for oracle in self._oracles)
 
     def see(self, fact: Fact) -> None:
-        """Run the oracles on `fact` and add it to the ledger.  Raises Violation."""
+        """Check the event `fact` with each oracle, then record it.  Raises Violation."""
         ledger = self._ledger
         checks = self._ledger.checks
         kind = type(fact)
@@ -133,5 +133,5 @@ class Judge:
 
 
 def not_run(checks: Mapping[str, int]) -> list[str]:
-    """Return the sorted names of the oracles that received no fact."""
+    """Return the sorted names of the oracles (invariant checks) that never ran."""
     return sorted(name for name, count in checks.items() if not count)

@@ -210,14 +210,17 @@ class Options(FaultPlan):
         return tuple(self._agent_spec(settings, number) for number in range(self.agents))
 
     def _agent_spec(self, settings: Settings, number: int) -> AgentSpec:
+        """Return the resources and zone of the agent with this number."""
         zone = zone_name(number % self.zones) if self.zones else ""
         if self.config:
             spec = agent_for(settings, zone)
         elif zone:
+            # The attribute "half" splits the agents into two groups, for constraints to use.
             spec = AgentSpec(region="region", zone=zone, attributes=(("half", "ab"[number % 2]),))
         else:
             spec = AgentSpec()
         if self.one_volume_per_agent and settings.volumes:
+            # Make the disk just too small for a second volume.
             return evolve(spec, disk=2 * settings.volumes.size - 1.0)
         return spec
 

@@ -66,12 +66,12 @@ class Outcome:
 
     @property
     def oracles_not_run(self) -> list[str]:
-        """The names of the oracles that received no fact."""
+        """The names of the oracles (invariant checks) that never ran."""
         return not_run(self.checks)
 
     @property
     def counts(self) -> bool:
-        """Whether this was a full run: it reached healthy, with at least 5 faults and 100 steps."""
+        """Whether this counts as a full run: healthy once, with at least 5 faults and 100 steps."""
         return (
             self.phases.get("healthy", 0) > 0
             and sum(self.faults.values()) >= 5
@@ -134,8 +134,10 @@ def run_scenario(world: World, scenario: Callable[[], None]) -> Outcome:
 
 
 def _inject_faults(world: World) -> None:
-    """Inject the initial faults, wait for a healthy cluster unless `early`, then inject the
-    rest."""
+    """Inject the faults that open a run, and then the random ones.
+
+    Unless `options.early` is set, wait for a healthy cluster in between.
+    """
     for kind in (registered()[name] for name in world.options.faults):
         if kind.opens:
             world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))

@@ -212,7 +212,7 @@ def draw(
 
 
 def _draw_disasters(seed: int, fault_names: list[str], allowed: Collection[str]) -> list[str]:
-    """Return the disasters of this world.  Most worlds have none."""
+    """Draw up to three severe faults, such as a lost majority or record.  Most seeds get none."""
     random = Random(f"disasters {seed}")  # noqa: S311 (nothing secret)
     if not fault_names or random.random() >= DISASTER_SHARE:
         return []
@@ -221,7 +221,7 @@ def _draw_disasters(seed: int, fault_names: list[str], allowed: Collection[str])
 
 
 def _with_disasters(options: Options, fault_names: list[str]) -> Options:
-    """Weigh the disasters against all other faults, so that a large mix does not hide them."""
+    """Add these severe faults, weighted so that many other faults cannot crowd them out."""
     weight = DISASTER_ODDS * max(1.0, sum(options.faults.values())) / len(fault_names)
     return evolve(options, faults={**options.faults, **dict.fromkeys(fault_names, weight)})
 
@@ -312,7 +312,7 @@ def _draw_quorum_faults(seed: int, fault_names: list[str]) -> dict[str, float]:
 
 
 def _draw_late_commands(seed: int) -> dict[str, float]:
-    """Return a high weight for OrderOvertaken in a few worlds, and no weight in the others."""
+    """For a few seeds, enable the fault that delays a command until after a scheduler failover."""
     random = Random(f"overtaken {seed}")  # noqa: S311 (nothing secret)
     return {LATE_COMMAND_FAULT: HIGH_WEIGHT**2} if random.random() < LATE_COMMAND_SHARE else {}
 
@@ -396,6 +396,7 @@ def _draw_adoption(seed: int, fault_names: list[str]) -> tuple[bool, dict[str, f
 
 
 def _draw_maintenance(seed: int, fault_names: list[str]) -> dict[str, float]:
+    """Return high weights for the Mesos maintenance faults for a few seeds, and otherwise none."""
     random = Random(f"maintained {seed}")  # noqa: S311 (nothing secret)
     return dict.fromkeys(fault_names, HIGH_WEIGHT**2) if random.random() < MAINTENANCE_SHARE else {}
 
@@ -424,11 +425,13 @@ def _draw_volumes(
 
 
 def _draw_election(seed: int) -> bool:
+    """Draw whether two schedulers run with a leader election, instead of a single scheduler."""
     random = Random(f"election {seed}")  # noqa: S311 (nothing secret)
     return random.random() < ELECTION_SHARE
 
 
 def _draw_session_timeout(seed: int, min_interval: float) -> float:
+    """Draw ZooKeeper's session timeout in seconds.  Runs with rare probes get a longer one."""
     random = Random(f"session {seed}")  # noqa: S311 (nothing secret)
     return min(MAX_SESSION_SECONDS, max(random.choice((4.0, 10.0, 20.0)), 2 * min_interval))
 

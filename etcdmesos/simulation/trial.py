@@ -171,10 +171,10 @@ class Trial(VirtualWorld):
             self.program.post(event)
 
     def note(self, _fact: Fact, /) -> None:
-        """Let a subclass record a fact after the oracles have checked it."""
+        """Let a subclass record an observed event after the oracles have checked it."""
 
     def see(self, fact: Fact) -> None:
-        """Pass a fact to the oracles.  Raises Violation."""
+        """Have the oracles check the observed event `fact`.  Raises Violation."""
         self._judge.see(fact)
 
     def go(self) -> None:
@@ -183,10 +183,12 @@ class Trial(VirtualWorld):
             self._run_faults_and_settle()
 
     def _run_faults_and_settle(self) -> None:
+        """Run the controller under random faults, end them, and require that it settles."""
         self.program.max_command_delay = self.apart("slowest").choice(MAX_COMMAND_DELAYS)
         self.program.random_faults = RandomFaults(self.apart("calls"))
         self.program.start()
         random = self.apart("happenings")
+        # Some runs begin without timed faults and events, which could wake a hung controller.
         undisturbed = random.random() < UNDISTURBED_SHARE
         events = _OutsideEvents(self, random, omitted_share=1.0 if undisturbed else 0.1)
         if undisturbed:
@@ -227,7 +229,7 @@ class Trial(VirtualWorld):
             self._wait(lambda: self._sleep_seconds() > 0, JOB_TIMEOUT_SECONDS)
 
     def _skip_sleeps(self, early_by: float) -> Iterator[int]:
-        """Advance to `early_by` seconds before the end of each sleep, and yield its number."""
+        """Skip to `early_by` seconds before each long timer fires, and yield its index."""
         until = self.clock.now + TOTAL_SLEEP_SECONDS
         for number in range(MAX_SLEEPS):
             seconds = self._sleep_seconds()
@@ -239,7 +241,7 @@ class Trial(VirtualWorld):
                 return
 
     def _sleep_seconds(self) -> float:
-        """Return for how long the controller sleeps, or 0 if there is no sleep to skip."""
+        """Return the seconds until the controller's long timer, or 0 if none may be skipped."""
         seconds = self.program.seconds_to_timer or 0.0
         if seconds <= LONG_SLEEP_SECONDS:
             return 0.0
@@ -325,7 +327,8 @@ class _OutsideEvents:
     def possible(self) -> list[str]:
         """Return the names of the `@happens` methods that may be called now.
 
-        None is omitted while the controller is idle, because any of them may give it work.
+        Methods that this run omits are included while the controller is idle, because any of them
+        may give it work.
         """
         names = allowed_happenings(self._program.environment, self._remaining_calls)
         return [name for name in names if name not in self._omitted or self._program.idle]
@@ -339,7 +342,7 @@ class _OutsideEvents:
                 )
 
     def start(self) -> None:
-        """Call the methods at random times, until `stop` or the end of all faults."""
+        """Trigger outside events at random times, until `stop` or the end of all faults."""
         if not self._world.healed:
             pause = self._random.expovariate(1 / self._random.choice(EVENT_PAUSES))
             self._timers = (
@@ -348,12 +351,12 @@ class _OutsideEvents:
             )
 
     def stop(self) -> None:
-        """Call the methods only after changes of state, so that the world can become idle."""
+        """Cancel the timed outside events, so that the world can become idle."""
         for timer in self._timers:
             timer.cancel()
 
     def _trigger_one(self, candidates: Collection[str]) -> None:
-        """Call one of the possible methods in `candidates`, and deliver its events."""
+        """Call one allowed `@happens` method from `candidates`, and deliver its events."""
         names = [name for name in self.possible() if name in candidates]
         if names and self._program.running and not self._world.healed:
             self._remaining_calls[name := self._random.choice(names)] -= 1

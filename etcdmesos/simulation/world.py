@@ -155,13 +155,13 @@ class World(VirtualWorld):
     # Facts and faults
 
     def see(self, fact: Fact) -> None:
-        """Pass a fact to the oracles, and then to the listeners.  Raises Violation."""
+        """Pass an observed event to the oracles, and then to the listeners.  Raises Violation."""
         self._judge.see(fact)
         for listener in self.listeners:
             listener(fact)
 
     def when(self, kind: type[Fact], number: int, act: Callable[[], object]) -> None:
-        """Call `act` after `number` more facts of this kind, unless all faults have stopped."""
+        """Call `act` after `number` more events of class `kind`, unless faults have stopped."""
         seen = itertools.count(1)
 
         def listen(fact: Fact) -> None:
@@ -188,7 +188,7 @@ class World(VirtualWorld):
 
     @property
     def oracles_not_run(self) -> list[str]:
-        """The names of the oracles that have received no fact so far."""
+        """The names of the oracles (invariant checks) that have not run so far."""
         return not_run(self.ledger.checks)
 
     @property

@@ -83,6 +83,7 @@ class End:
     def _enqueue_at_peer(
         self, extra_delay: float, function: Callable[..., object], arguments: Any
     ) -> None:
+        """Queue a message at the other end, to arrive after its latency and in order."""
         peer = self.other
         delay = self._network.latency(self.endpoint, peer.endpoint) + extra_delay
         due = self._clock.now + delay

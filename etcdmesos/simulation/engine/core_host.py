@@ -177,6 +177,7 @@ class CoreHost(Generic[M, R]):
     # The loop
 
     def _schedule_loop(self) -> None:
+        """Schedule a run of the event loop, unless one is already running or scheduled."""
         if (
             self._alive
             and not self._looping
@@ -218,6 +219,7 @@ class CoreHost(Generic[M, R]):
         self._timer = None if due is None else self._clock.call_at(due, self._on_timer)
 
     def _on_timer(self) -> None:
+        """Deliver TimerFired, unless a queued event will wake the controller anyway."""
         wake_at = self._core.wake_at
         if not self._runnable or wake_at is None:
             return  # `_loop` sets the timer again when the process continues
@@ -227,6 +229,7 @@ class CoreHost(Generic[M, R]):
         self._loop()
 
     def _begin_turn(self, event: Event, now: float) -> None:
+        """Start to process `event`.  A turn yields that event's reads, saves and commands."""
         self.steps += 1
         self._turn = self._core.take(event, now)
 
@@ -295,6 +298,7 @@ class CoreHost(Generic[M, R]):
             self._unblock()
 
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
+        """Ask the store to delete or rename the record, and block until it responds."""
         store = self._store
         if not isinstance(store, ErasableStore):
             self.post(CommandFailed(command=command, reason="this store cannot remove records"))

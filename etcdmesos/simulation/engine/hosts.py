@@ -89,7 +89,7 @@ class Disk:
         return {**self._hidden, **self._content}
 
     def orphan(self, folder: str) -> None:
-        """Drop what is hidden below a folder that Mesos has forgotten: no task can reach it."""
+        """Mark `folder` as forgotten by Mesos, and drop its unmounted contents for good."""
         self.orphaned.add(folder)
         prefix = f"{folder}/"
         self._hidden = {
@@ -391,6 +391,7 @@ class Supervised(Generic[M, R]):
         return True
 
     def _kill_if_current(self, process: int) -> None:
+        """Kill the process with this number, unless a restart has already replaced it."""
         if process == self.process:
             self.kill()
 

@@ -316,6 +316,7 @@ class Network:
     # Helpers
 
     def _set_cuts(self, links: list[tuple[str, str]], cut: bool) -> None:
+        """Cut the one-way `links`, or heal them and resend their pending messages."""
         for link in links:
             if not cut:
                 self._cut.pop(link, None)

@@ -141,7 +141,7 @@ class Program(Supervised[Any, Any]):
         return seconds if seconds < NEVER_SECONDS else None
 
     def commands_without_timer(self) -> list[Command]:
-        """Return the commands that time alone makes due, if the controller has set no timer."""
+        """Return the commands that are due later, but that no timer would ever trigger."""
         if not self.running or self.seconds_to_timer is not None:
             return []
         step = partial(self._world.controller.without_invariants().step, self.model, TimerFired())
@@ -171,8 +171,10 @@ class Program(Supervised[Any, Any]):
 
     @property
     def idle(self) -> bool:
-        """Whether the controller stayed in its first state, and either sent no command or missed
-        an event."""
+        """Whether the run has tested nothing so far.
+
+        The controller is still in its first state, and has sent no command or has missed an event.
+        """
         return not self.has_changed_state and (not self._has_sent or self.lost_events > 0)
 
     def post(self, event: Event) -> None:
@@ -210,7 +212,11 @@ class Program(Supervised[Any, Any]):
 
     @contextmanager
     def tolerating_variant(self) -> Iterator[None]:
-        """Let a variant continue after a broken invariant, and raise Violation at the end."""
+        """Postpone a broken invariant's Violation until the block ends.
+
+        This applies only to a variant (a deliberately modified controller), so that the oracles get
+        a chance to find its bug.
+        """
         self._tolerant = True
         try:
             yield
@@ -302,7 +308,7 @@ class Program(Supervised[Any, Any]):
         self._faults_drawn.clear()
 
     def draw_fault(self, command: Command | None) -> CallFault | None:
-        """Draw the fault of a command, or of a save for None."""
+        """Draw a random fault, or none, for `command`.  A `command` of None means a save."""
         random = self.random_faults
         call_site = (getattr(self.model, "phase", ""), type(command))
         exempt = self._world.healed or isinstance(command, self.environment.instant)
@@ -323,8 +329,10 @@ class Program(Supervised[Any, Any]):
     def _enabled_faults(
         self, faults: Sequence[CallFault], errors: type[Fault], crashes: type[Fault]
     ) -> list[CallFault]:
-        """Keep the crashes in `faults` if the trial has `crashes`, and the rest if it has
-        `errors`."""
+        """Return those of `faults` that the trial enables.
+
+        Crashes need the fault class `crashes` in the trial's list, and the others need `errors`.
+        """
         trial_faults = self._world.faults
         return [
             fault
@@ -394,6 +402,7 @@ class _DiskStore:
         done(self._world.record)
 
     def save(self, record: Any, done: Callable[[StoreError | None], None], /) -> None:
+        """Check that `record` can be loaded again, and store it after a simulated fsync."""
         with _assertions_as_violation("The next process can load the record.", "it_saves"):
             self._pending_record = reloaded_record(
                 self._world.controller, self._program.model, record

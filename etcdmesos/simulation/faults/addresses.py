@@ -22,7 +22,7 @@ class AddressesChanged(Fault):
     group = "disasters"
 
     def available(self, world: World) -> bool:
-        # A seed member whose address changes before it is verified waits for an operator.
+        # An address change during a reseed or restore can leave it waiting for an operator.
         record = world.ledger.saved_record
         no_recovery_in_progress = (
             record is not None and record.reseed is None and record.restore is None
@@ -30,6 +30,7 @@ class AddressesChanged(Fault):
         return no_recovery_in_progress and bool(hosts_with_executors(world))
 
     def inject(self, world: World) -> None:
+        """Reboot some members' machines with new addresses and, half the time, new agent IDs."""
         machines = hosts_with_executors(world)
         for machine in machines[self.pick // 2 % len(machines) :]:
             world.mesos.power_off(machine)

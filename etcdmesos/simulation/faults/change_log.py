@@ -44,6 +44,7 @@ class HistoryCompacted(Fault):
         return _any_member_serves(world)
 
     def inject(self, world: World) -> None:
+        """Compact etcd's history; if `pick` is odd, first cut the schedulers off a while."""
         schedulers = (
             [scheduler.host.name for scheduler in world.schedulers] if self.pick % 2 else []
         )
@@ -70,6 +71,7 @@ class PasswordChanged(Fault):
         return _any_member_serves(world)
 
     def inject(self, world: World) -> None:
+        """Commit a password change, which etcd's watches do not report."""
         _propose(world, self.pick, Kind.PASSWORD)
 
 
@@ -84,6 +86,7 @@ class SegmentRots(Fault):
         return world.storage is not None and bool(world.storage.segments.intact())
 
     def inject(self, world: World) -> None:
+        """Damage or delete a recent change log segment, and one time in three kill all members."""
         assert world.storage is not None
         segment = chosen(world.storage.segments.intact()[-4:], self.pick // 6)
         world.storage.segments.damage(segment, gone=self.pick % 2 == 0)
@@ -105,6 +108,7 @@ class OperatorCloses(Fault):
         return first_time and world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Make the cluster read-only for a while, as for a move to another site."""
         world.operator.close()
         seconds = self.seconds + 2 * world.initial_settings.change_log_interval
         world.clock.call_after(seconds, world.operator.reopen)
@@ -112,6 +116,7 @@ class OperatorCloses(Fault):
             world.clock.call_after(2 * seconds * number / FETCHES_PER_CLOSURE, self._fetch, world)
 
     def _fetch(self, world: World) -> None:
+        """Fetch the latest backup and log as the other site would, ignoring storage failures."""
         with contextlib.suppress(TargetFailed):
             world.operator.fetch()
 
@@ -127,6 +132,7 @@ class OperatorGoesBack(Fault):
         return bool(world.ledger.acknowledged) and bool(world.operator.restorable())
 
     def inject(self, world: World) -> None:
+        """Restore to a past moment: over the live cluster (odd `pick`), or after killing it."""
         at = world.operator.moment(self.pick // 2)
         if self.pick % 2:
             world.operator.restore(over_living=True, at=at)
@@ -135,5 +141,6 @@ class OperatorGoesBack(Fault):
             world.clock.call_after(OPERATOR_DELAY_SECONDS, self._restore, world, at)
 
     def _restore(self, world: World, at: Moment) -> None:
+        """Request a restore to the moment `at`, unless the run has stopped injecting faults."""
         if not world.healed:
             world.operator.restore(at=at)

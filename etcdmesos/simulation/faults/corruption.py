@@ -28,6 +28,7 @@ class DataDiffers(Fault):
         return bool(_etcds_with_keys(world))
 
     def inject(self, world: World) -> None:
+        """Corrupt one value on one member, and sometimes raise etcd's CORRUPT alarm."""
         candidates = _etcds_with_keys(world)
         process = chosen(candidates, self.pick)
         process.flip(chosen(_keys_on_disk(process), self.pick))

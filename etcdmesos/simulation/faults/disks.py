@@ -103,6 +103,7 @@ class EtcdsCrashInTurn(LogReplaysSlowly):
     other etcd processes crash 5 s after it."""
 
     def inject(self, world: World) -> None:
+        """Crash one etcd, then crash the others while it is still replaying its log."""
         first, *others = _serving_etcds(world)
         _crash_with_slow_replay(world, first, CRASH_GAP_SECONDS + self.seconds)
 

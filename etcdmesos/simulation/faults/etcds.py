@@ -80,6 +80,7 @@ class DiskSlow(Fault):
         return bool(_agent_hosts(world))
 
     def inject(self, world: World) -> None:
+        """Make every fsync on a random agent 300 times slower for `seconds`."""
         disk = chosen(_agent_hosts(world), self.pick).disk
         disk.slowness = 300.0
 
@@ -152,6 +153,7 @@ class MinorityKilled(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill the largest possible minority of the executors."""
         running = tuple(world.executors.running)
         for number in range((len(running) - 1) // 2):
             running[(self.pick + number) % len(running)].kill()
@@ -204,6 +206,7 @@ class LaunchesFail(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
+        """Make the next two launches fail on a majority of the agents."""
         agents = world.mesos.agents
         for number in range(len(agents) // 2 + 1):
             world.mesos.fail_next_launch(agents[(self.pick + number) % len(agents)], 2)

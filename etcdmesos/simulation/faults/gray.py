@@ -36,6 +36,7 @@ class DiskHangs(Fault):
         return bool(_serving_hosts(world))
 
     def inject(self, world: World) -> None:
+        """Block every fsync on one serving member's machine for a while."""
         delay_disks(world, [chosen(_serving_hosts(world), self.pick)], math.inf, _duration(self))
 
 
@@ -45,6 +46,8 @@ class DiskHangsBeforePlannedWork(DiskHangs):
     defragmentation."""
 
     def inject(self, world: World) -> None:
+        """Hang a disk, then request a member's restart (odd `pick`) or a defragmentation."""
+
         def request() -> None:
             if world.healed:
                 return
@@ -62,6 +65,7 @@ class DiskStaysSlow(DiskHangs):
     """Every fsync on one member's machine takes 0.3 s or 1.5 s."""
 
     def inject(self, world: World) -> None:
+        """Slow down one member's disk.  The random `pick` selects the member and the delay."""
         delay = chosen(ONE_DISK_DELAYS, self.pick)
         delay_disks(world, [chosen(_serving_hosts(world), self.pick // 2)], delay, _duration(self))
 
@@ -81,6 +85,7 @@ class MemberStarved(DiskHangs):
     """One member is short of CPU time: its etcd runs for only 50 of every 500 ms."""
 
     def inject(self, world: World) -> None:
+        """Leave one member's machine short of CPU time for a while."""
         starve(world, chosen(_serving_hosts(world), self.pick), _duration(self))
 
 
@@ -89,6 +94,7 @@ class SchedulerStarved(DiskHangs):
     """The scheduler is short of CPU time, and reads the answers to its probes up to 450 ms late."""
 
     def inject(self, world: World) -> None:
+        """Leave the scheduler's machine short of CPU time for a while."""
         starve(world, world.scheduler.host, _duration(self))
 
 
@@ -97,6 +103,7 @@ class MemberDistant(DiskHangs):
     """Every message to or from one member's machine takes 150 ms longer."""
 
     def inject(self, world: World) -> None:
+        """Add network latency between one member's machine and all others for a while."""
         host = chosen(_serving_hosts(world), self.pick)
 
         def set_distance(seconds: float) -> None:
@@ -132,4 +139,5 @@ def _serving_hosts(world: World) -> list[Host]:
 
 
 def _duration(fault: Fault) -> float:
+    """Return the fault's `seconds` plus a random extra that may outlast the scheduler's waits."""
     return fault.seconds + chosen(EXTRA_SECONDS, fault.pick // 16)

@@ -74,6 +74,7 @@ class AllPowerLost(Fault):
     """The machines of all agents lose power at once.  `pick` must be a multiple of 4."""
 
     def available(self, world: World) -> bool:
+        # `pick` is random, so this allows the drastic fault only one time in four.
         return bool(_powered_agents(world)) and self.pick % 4 == 0
 
     def inject(self, world: World) -> None:
@@ -132,6 +133,7 @@ class PowerCut(Fault):
         return bool(_powered_agents(world)) and world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Power off all agents, kill the master and the scheduler, then bring them back in turn."""
         agents = _powered_agents(world)
         mesos = world.mesos
         new_id = self.pick % 5 == 0
@@ -141,6 +143,7 @@ class PowerCut(Fault):
         world.scheduler.kill()
         world.undo_after(self.seconds / 4, mesos.start_master)
         for number, agent in enumerate(agents):
+            # The random `pick` selects at most one machine that stays off for long.
             downtime = (
                 LONG_DOWNTIME_SECONDS
                 if number == self.pick % 4
@@ -159,6 +162,7 @@ class EverybodyEnds(Fault):
         return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
+        """Kill all containers: at once, or one time in three spread over up to 2 s."""
         kill_all_containers(world, 0.0 if self.pick % 3 else min(self.seconds, 2.0))
 
 
@@ -173,6 +177,7 @@ class DiskLost(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
+        """Erase the disk of one agent, preferably one that is already off, and boot it later."""
         powered_off = [name for name in world.mesos.agents if not world.hosts[name].up]
         agent = chosen(powered_off or _powered_agents(world), self.pick)
         world.mesos.power_off(agent)
@@ -227,6 +232,7 @@ class MasterVanishes(Fault):
         return world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Kill the master without closing its connections, and start another later."""
         world.network.set_down(MASTER[0], True)
         world.mesos.kill_master()
 
@@ -255,6 +261,7 @@ class VolumeOfferedLate(Fault):
         return bool(_executors_with_volumes(world))
 
     def inject(self, world: World) -> None:
+        """Kill a member, and offer its volume only to another framework for `seconds`."""
         executor = chosen(_executors_with_volumes(world), self.pick)
         offered_elsewhere = world.mesos.registry.offered_elsewhere
         host = executor.container.host.name
@@ -274,6 +281,7 @@ class VolumeDestroyed(Fault):
         return bool(_executors_with_volumes(world)) and world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Kill a member, and let another framework get its volume and destroy it."""
         executor = chosen(_executors_with_volumes(world), self.pick)
         offered_elsewhere = world.mesos.registry.offered_elsewhere
         host = executor.container.host.name
@@ -299,6 +307,7 @@ class VolumeUnderAnotherId(Fault):
         return bool(_executors_with_volumes(world))
 
     def inject(self, world: World) -> None:
+        """Reboot a member's machine, so that its volume is offered under a new agent ID."""
         agent = chosen(_executors_with_volumes(world), self.pick).container.host.name
         world.mesos.power_off(agent)
         world.undo_after(self.seconds, partial(world.mesos.power_on, agent, new_id=True))

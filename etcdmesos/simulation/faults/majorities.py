@@ -29,6 +29,7 @@ class MajorityKilled(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill a majority in a random way: leaving a lagging survivor, at once, or gradually."""
         running = list(world.executors.running)
         if len(running) > 4 and self.pick % 3 == 0:
             self._kill_with_lagging_survivor(world, running)
@@ -78,6 +79,7 @@ class MajorityLosesPower(Fault):
         return len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
+        """Power off a majority for long.  One time in three, they return as new agents."""
         new_id = self.pick % 3 == 0
         lost = choose_majority(hosts_with_executors(world), self.pick)
         for agent in lost:
@@ -103,6 +105,7 @@ class MajorityCutOff(Fault):
         return len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
+        """Partition a majority from all other machines, except the client half the time."""
         network = world.network
         isolated = choose_majority(hosts_with_executors(world), self.pick)
         clients_can_write = self.pick % 2 == 0
@@ -133,6 +136,11 @@ class TimeOutInterrupted(Fault):
         return len(hosts_with_executors(world)) > 2 and world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Cut a majority off for two periods, each shorter than the reseed timeout.
+
+        Between them the master fails over (odd `pick`) or the network heals.  Either must reset the
+        scheduler's timer.
+        """
         network = world.network
         clock = world.clock
         isolated = choose_majority(hosts_with_executors(world), self.pick)
@@ -180,6 +188,7 @@ class SchedulerSeesNobody(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
+        """Cut all schedulers off from all agents for a long time."""
         network = world.network
         links = [
             (scheduler.host.name, agent)
@@ -207,6 +216,7 @@ class SurvivorStandsStill(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill a majority, and freeze one survivor's etcd (odd `pick`) or its executor."""
         survivor = chosen(kill_majority(world, self.pick, 0.0), self.pick // 3)
         etcd = survivor.etcd
         seconds = 10.0 + self.seconds * (1 + self.pick % 5)
@@ -229,6 +239,7 @@ class SurvivorsDiskFull(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill a majority, and fill a random survivor's disk for a while."""
         survivors = kill_majority(world, self.pick, 0.0)
         disk = chosen(survivors, self.pick // 3).container.host.disk
         disk.full = True
@@ -250,6 +261,7 @@ class SurvivorsDataDamaged(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill a majority and damage one survivor's data.  Half the time, kill its etcd too."""
         survivors = kill_majority(world, self.pick, 0.0, leave=2)
         etcd = chosen(survivors, self.pick // 3).etcd
         if etcd is not None and etcd.directory is not None:
@@ -269,6 +281,7 @@ class MajorityLostInPlace(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill a majority, and crash the survivors' etcd so that it restarts without a quorum."""
         for survivor in kill_majority(world, self.pick, 0.0):
             if survivor.etcd is not None:
                 survivor.etcd.kill()
@@ -284,6 +297,7 @@ class MajorityWithoutEtcd(Fault):
         return len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill the etcd processes of a majority every 2 s for `seconds`."""
         victims = choose_majority(list(world.executors.running), self.pick)
         until = world.clock.now + self.seconds
 
@@ -309,6 +323,7 @@ def kill_majority(world: World, pick: int, within: float, *, leave: int = 1) -> 
 def choose_majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
     """Return the smallest majority, or for some picks all but `leave` items if that is more."""
     quorum = len(items) // 2 + 1
+    # Dividing the random `pick` gives independent choices of the count and the first item.
     count = quorum if pick // 7 % 2 else max(quorum, len(items) - leave)
     return [items[(pick // 14 + number) % len(items)] for number in range(count)]
 

@@ -38,6 +38,7 @@ class MasterAway(Fault):
         return world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Stop the master for `seconds`.  Agents then take up to a minute to register again."""
         world.mesos.kill_master()
         max_register_delay = float(self.pick % 60)
         world.undo_after(self.seconds, lambda: world.mesos.start_master(max_register_delay))
@@ -64,6 +65,7 @@ class OffersRescinded(Fault):
         return master.running and not master.paused
 
     def inject(self, world: World) -> None:
+        """Rescind all offers if the random `pick` is odd, and otherwise one agent's offers."""
         if self.pick % 2:
             world.mesos.rescind_offers()
         else:
@@ -79,6 +81,7 @@ class OffersFlicker(Fault):
         return world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Rescind all offers about once a second, for at most 20 s."""
         until = world.clock.now + min(self.seconds, 20.0)
 
         def rescind() -> None:
@@ -99,6 +102,7 @@ class LaunchesRefused(Fault):
         return world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Make the master reject the next one to three launches."""
         world.mesos.registry.launches_to_refuse = 1 + self.pick % 3
 
 
@@ -164,6 +168,7 @@ class MachineScheduledSilently(Fault):
         return bool(_members(world))
 
     def inject(self, world: World) -> None:
+        """Schedule a member's machine for maintenance, without sending an inverse offer."""
         host = chosen(_members(world), self.pick).hostname
         schedule_maintenance(world, host)
         world.undo_after(DURATION_FACTOR * self.seconds, lambda: cancel_maintenance(world, host))
@@ -180,6 +185,7 @@ class SchedulePostedAgain(Fault):
         return bool(world.mesos.registry.maintenance)
 
     def inject(self, world: World) -> None:
+        """Rescind all inverse offers, and half the time send them again shortly afterwards."""
         for host in world.mesos.registry.maintenance:
             _rescind_inverse_offer(world, host)
         if self.pick % 2:

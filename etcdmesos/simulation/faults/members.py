@@ -47,6 +47,7 @@ class MemberAddedByHand(Fault):
         return bool(_serving_etcds(world))
 
     def inject(self, world: World) -> None:
+        """Add a learner or voter with a random URL directly in etcd, and never start it."""
         etcd = chosen(_serving_etcds(world), self.pick)
         agent = chosen(world.mesos.agents, self.pick // 7)
         # A voter that never starts would cost a one-member cluster its quorum.
@@ -63,6 +64,7 @@ class MemberRemovedByHand(Fault):
         return any(len(etcd.raft.state.voters) > 2 for etcd in _serving_etcds(world))
 
     def inject(self, world: World) -> None:
+        """Remove a random member directly in etcd, bypassing the scheduler."""
         etcd = chosen(_serving_etcds(world), self.pick)
         members = sorted(etcd.raft.state.members)
         world.operator.remove(etcd, chosen(members, self.pick // 7))
@@ -76,6 +78,7 @@ class JoinerKilled(Fault):
         return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
+        """Kill the next joining member's container, after a random delay of up to 0.7 s."""
         delay = self.pick % 8 / 10
 
         def kill(joiner: ExecutorHost) -> None:
@@ -94,6 +97,8 @@ class JoinerLosesItsAgent(Fault):
         return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
+        """Freeze (odd `pick`) or kill the next joining member's agent, and restart it later."""
+
         def disrupt_agent(joiner: ExecutorHost) -> None:
             if joiner.etcd is None:
                 return
@@ -134,14 +139,17 @@ class AnswersLost(Fault):
     The outcomes of those requests are unknown."""
 
     def available(self, world: World) -> bool:
+        """Return whether no other fault is dropping or delaying messages."""
         return world.network.fate is None
 
     def inject(self, world: World) -> None:
+        """Drop 10 % of the schedulers' requests to members, and 40 % of the responses."""
         random = world.random
         agents = world.mesos.agents
         schedulers = [scheduler.host.name for scheduler in world.schedulers]
 
         def fate(message: Message, source: str, target: str) -> float | None:
+            """Return the message's extra delay, or None to drop it."""
             if message is Message.REPLY and source in agents and target in schedulers:
                 return None if random.random() < 0.4 else 0.0
             if message is Message.REQUEST and source in schedulers and target in agents:
@@ -164,6 +172,8 @@ class CutAtChange(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """At half of the membership changes, cut the scheduler's link to the etcd it calls."""
+
         def on_command(command: Command) -> bool:
             if world.healed:
                 return True
@@ -176,6 +186,7 @@ class CutAtChange(Fault):
         world.scheduler.watch(on_command)
 
     def _cut(self, world: World, agent: str) -> None:
+        """Briefly cut the link between `agent` and the scheduler, usually only for responses."""
         network = world.network
         scheduler = world.scheduler.host.name
         response_only = world.random.random() < 0.7
@@ -192,6 +203,7 @@ class PortTaken(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
+        """Occupy the first free port of a random agent for a while."""
         agent = chosen(world.mesos.agents, self.pick)
         network = world.network
         first, last = world.mesos.disks[agent].spec.ports
@@ -274,6 +286,8 @@ class VoterDiesAtChange(Fault):
         return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Kill another voter just after a random one of the next three membership changes."""
+        # Half the time, count only additions.
         kinds = (AddLearner,) if self.pick % 2 else MEMBERSHIP_CHANGES
         changes_left = self.pick // 2 % 3
         delay = self.pick // 6 % 5 / 20
@@ -312,6 +326,7 @@ class TwoFailDifferently(Fault):
         return len(_voters(world)) > 2
 
     def inject(self, world: World) -> None:
+        """Cut one voter's agent off from Mesos, and freeze another just before it times out."""
         voters = _voters(world)
         unreachable = chosen(voters, self.pick)
         other = chosen([etcd for etcd in voters if etcd is not unreachable], self.pick // 7)

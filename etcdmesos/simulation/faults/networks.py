@@ -22,6 +22,7 @@ class WayCut(Fault):
         return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
+        """Cut the link between two random machines; one time in three, in one direction only."""
         network = world.network
         a, b = _choose_pair(network.endpoints, self.pick)
         one_way = self.pick % 3 == 0
@@ -63,6 +64,7 @@ class AgentUnreachable(Fault):
         return bool(world.mesos.agents)
 
     def inject(self, world: World) -> None:
+        """Cut an agent off from the master for longer than Mesos needs to mark it unreachable."""
         agent_timeout = 5 * world.options.ping_timeout
         _cut_from_master(world, self.pick, agent_timeout + self.pick % 120 + self.seconds)
 
@@ -76,6 +78,7 @@ class AgentsSplit(Fault):
         return len(world.mesos.agents) > 1
 
     def inject(self, world: World) -> None:
+        """Partition the agents into two groups by the bits of the random number `pick`."""
         agents = world.mesos.agents
         first = tuple(agent for bit, agent in enumerate(agents) if self.pick >> bit & 1)
         second = tuple(agent for agent in agents if agent not in first)
@@ -91,6 +94,7 @@ class LinkSlow(Fault):
         return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
+        """Add 0.1 to 2 s of latency between two random machines for `seconds`."""
         network = world.network
         a, b = _choose_pair(network.endpoints, self.pick)
         network.slow(a, b, 0.1 + self.pick % 20 / 10)
@@ -103,12 +107,15 @@ class MessagesLost(Fault):
     by up to 3 s.  Raft messages are only delayed."""
 
     def available(self, world: World) -> bool:
+        """Return whether no other fault is dropping or delaying messages."""
         return world.network.fate is None
 
     def inject(self, world: World) -> None:
+        """Drop 3 % of all messages and delay 7 % for `seconds`."""
         random = world.random
 
         def fate(message: Message, source: str, target: str) -> float | None:
+            """Return the message's extra delay, or None to drop it."""
             if source == target:
                 return 0.0
             drawn = random.random()
@@ -132,9 +139,11 @@ class LateAfterCuts(Fault):
     link heals, as with TCP."""
 
     def available(self, world: World) -> bool:
+        """Return whether this fault is not already active."""
         return not world.network.late_probability
 
     def inject(self, world: World) -> None:
+        """For a while, deliver half of the messages on a cut link when it heals, as TCP may."""
         network = world.network
         network.late_probability = 0.5
 
@@ -151,6 +160,7 @@ def _all_run_etcd(world: World, *endpoints: str) -> bool:
 
 
 def _choose_pair(endpoints: Sequence[str], pick: int) -> tuple[str, str]:
+    """Return two different endpoints, selected by the random number `pick`."""
     a = chosen(endpoints, pick)
     return a, chosen([other for other in endpoints if other != a], pick // len(endpoints))
 

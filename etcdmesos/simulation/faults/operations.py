@@ -37,6 +37,7 @@ class ChangesPaused(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Pause the scheduler's changes for a while, and half the time resume them early."""
         seconds = UNDO_DELAY_FACTOR * self.seconds
         world.operator.pause(max(1, round(seconds)))
         if self.pick % 2:
@@ -53,6 +54,7 @@ class MemberReplaced(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Request the replacement of the member that the random number `pick` selects."""
         world.operator.replace(self.pick)
 
 
@@ -66,6 +68,7 @@ class MemberRestarted(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Request the restart of the member that the random number `pick` selects."""
         world.operator.restart(self.pick)
 
 
@@ -93,6 +96,7 @@ class ClusterResized(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Resize the cluster to a random valid size, and later back to its initial size."""
         size = world.initial_settings.cluster_size
         world.operator.resize(1 + (size + self.pick % MAX_CLUSTER_SIZE) % MAX_CLUSTER_SIZE)
         world.undo_after(UNDO_DELAY_FACTOR * self.seconds, lambda: world.operator.resize(size))
@@ -106,12 +110,14 @@ class MembersRolledOn(Fault):
     group = "operators"
 
     def available(self, world: World) -> bool:
+        # With slower probes, the rollout would not finish before the run ends.
         return (
             world.scheduler.running
             and world.initial_settings.probe_interval <= MAX_ROLLOUT_PROBE_INTERVAL
         )
 
     def inject(self, world: World) -> None:
+        """Restart the scheduler with another CPU limit, and roll that out to the members."""
         cpus = REDUCED_CPUS if world.settings.cpus != REDUCED_CPUS else 1.0
         world.settings = evolve(world.settings, cpus=cpus)
         world.scheduler.stop()
@@ -185,6 +191,7 @@ class UsersSwitched(Fault):
         return any(process.ready for process in world.etcd.processes)
 
     def inject(self, world: World) -> None:
+        """Toggle etcd's authentication.  Disable it later if the scheduler has no etcd user."""
         auth_enabled = any(
             process.raft.state.users for process in world.etcd.processes if process.ready
         )
@@ -202,9 +209,11 @@ class NothingTold(Fault):
     group = "users"
 
     def available(self, world: World) -> bool:
+        """Return whether members still report their status without credentials."""
         return world.etcd.serves_pages_without_login
 
     def inject(self, world: World) -> None:
+        """Make members with authentication reject anonymous status requests for a while."""
         world.etcd.serves_pages_without_login = False
 
         def undo() -> None:
@@ -240,9 +249,11 @@ class MovedIn(Fault):
     group = "outsiders"
 
     def available(self, world: World) -> bool:
+        """Return whether a scheduler runs, in a world with etcd members outside Mesos."""
         return world.outsiders is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Request `move-in`, which moves the cluster's remaining external members into Mesos."""
         assert world.outsiders is not None
         world.outsiders.move_in()
 
@@ -255,9 +266,11 @@ class MovedOut(Fault):
     group = "outsiders"
 
     def available(self, world: World) -> bool:
+        """Return whether a scheduler runs, in a world with etcd members outside Mesos."""
         return world.outsiders is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Request `move-out`, which moves the cluster to machines outside Mesos."""
         assert world.outsiders is not None
         world.outsiders.move_out()
 

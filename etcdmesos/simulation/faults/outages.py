@@ -55,6 +55,8 @@ class OutageWhileSeeding(Fault):
         return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Force a reseed or restore, and stop Mesos or ZooKeeper as the new cluster starts."""
+        # With backups, one time in three force a restore.
         if world.storage is not None and self.pick // 2 % 3 == 0:
             kill_all_containers(world, 0.0)
         else:
@@ -66,6 +68,7 @@ class OutageWhileSeeding(Fault):
 
 
 def _start_outage(world: World, pick: int, seconds: float) -> None:
+    """Take down the Mesos master (even `pick`) or ZooKeeper (odd `pick`) for minutes."""
     fault = (MasterAway, StoreAway)[pick % 2](pick=pick // 2, seconds=OUTAGE_SECONDS + seconds)
     if not world.healed and fault.available(world):
         fault.inject(world)
@@ -82,6 +85,7 @@ class StaggeredPowerCut(Fault):
         return len(hosts_with_executors(world)) > 1
 
     def inject(self, world: World) -> None:
+        """Power the members off one by one, and bring the one with the oldest data back first."""
         first, *others = _hosts_in_failure_order(world, self.pick)
         gap = MISSED_WRITES * world.options.write_pause
         outage_seconds = long_outage_seconds(world, self.pick, self.seconds)
@@ -107,6 +111,7 @@ class SurvivorOlderThanBackup(Fault):
         return world.storage is not None and len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
+        """Stage power cuts so that the only survivor has older data than the newest backup."""
         first, *others = _hosts_in_failure_order(world, self.pick)
         lag_seconds = MISSED_WRITES * world.options.write_pause
         others_fail_after = lag_seconds + MAX_BACKUP_SECONDS

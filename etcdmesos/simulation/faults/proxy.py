@@ -28,6 +28,7 @@ class SchedulerAddressTaken(Fault):
         return world.proxy is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Restart the scheduler on another port, and give its address to another cluster's."""
         assert world.proxy is not None
         scheduler = world.scheduler
         world.proxy.staging.admin_urls.add(scheduler.admin_url)
@@ -57,9 +58,11 @@ class ProxyRestartedWithoutRecord(Fault):
     group = "proxy"
 
     def available(self, world: World) -> bool:
+        """Return whether there is a proxy, and an earlier record to roll back to."""
         return world.proxy is not None and RecordRolledBack(pick=0, seconds=0.0).available(world)
 
     def inject(self, world: World) -> None:
+        """Roll back (odd `pick`) or delete the scheduler's record, and restart the proxy."""
         assert world.proxy is not None
         earlier_record = chosen(world.records.history, self.pick // 2)
         world.records.restore(earlier_record if self.pick % 2 else None)
@@ -78,6 +81,7 @@ class AdminPortBlocked(Fault):
         return world.proxy is not None
 
     def inject(self, world: World) -> None:
+        """Block the proxy from the schedulers, then restore a backup or kill a majority."""
         proxy = world.proxy
         assert proxy is not None
 

@@ -25,6 +25,7 @@ class RecordLost(Fault):
         return _has_served(world)
 
     def inject(self, world: World) -> None:
+        """Delete the scheduler's record from ZooKeeper, and have the operator rebuild it."""
         world.records.restore(None)
         world.operator.rebuild_when_asked()
 
@@ -40,6 +41,7 @@ class RecordRolledBack(Fault):
         return _has_served(world) and bool(world.records.history)
 
     def inject(self, world: World) -> None:
+        """Put an earlier record back into ZooKeeper, and have the operator rebuild it."""
         world.records.restore(chosen(world.records.history, self.pick))
         world.operator.rebuild_when_asked()
 
@@ -73,10 +75,13 @@ class FlagForgotten(Fault):
     opens = True
 
     def available(self, world: World) -> bool:
+        """Return whether the scheduler runs with -adopt or -restore-from."""
         return bool(world.settings.adopt) or world.settings.restore.source is not None
 
     def inject(self, world: World) -> None:
+        """Restart the schedulers without -adopt and -restore-from for a while."""
         if world.ledger.saved_record is None:
+            # Try again after one to three saves of the record.
             world.when(Stored, 1 + self.pick % 3, lambda: self.inject(world))
             return
         if not self.available(world):

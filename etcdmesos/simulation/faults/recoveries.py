@@ -55,6 +55,7 @@ class HitAtOrder(Fault):
         return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
+        """Force a reseed, and cause a random failure just after a random one of its commands."""
         kind = RESEED_COMMANDS[self.pick % len(RESEED_COMMANDS)]
         delay = self.pick // 5 % 8 / 10
         failure = FAILURES[self.pick // 40 % len(FAILURES)]
@@ -79,6 +80,7 @@ class OldQuorumReturns(Fault):
         return world.scheduler.running and len(hosts_with_executors(world)) > 2
 
     def inject(self, world: World) -> None:
+        """Cut a majority off, and reconnect it at a random stage of the resulting reseed."""
         network = world.network
         isolated = choose_majority(hosts_with_executors(world), self.pick)
         others = [endpoint for endpoint in network.endpoints if endpoint not in isolated]
@@ -106,9 +108,11 @@ class OrdersLost(Fault):
     group = "quorum"
 
     def available(self, world: World) -> bool:
+        """Return whether no other fault is disturbing framework messages."""
         return world.mesos.registry.message_delays is None
 
     def inject(self, world: World) -> None:
+        """Drop, delay or duplicate messages between the scheduler and executors for a while."""
         random = world.random
         registry = world.mesos.registry
 
@@ -143,6 +147,7 @@ class OrderOvertaken(Fault):
         )
 
     def inject(self, world: World) -> None:
+        """Force a reseed, then delay a command to an executor and kill the sending scheduler."""
         registry = world.mesos.registry
         delay = world.config.zk_session_timeout_seconds + 5.0 + self.pick % 30
         kill_majority(world, self.pick, 0.0, leave=2)
@@ -174,6 +179,7 @@ class OperatorReseeds(Fault):
         return world.scheduler.model is not None
 
     def inject(self, world: World) -> None:
+        """Request a reseed, and half the time name the member whose data it must use."""
         model = world.scheduler.model
         names = [member.name for member in model.record.members] if model is not None else []
         seed_name = chosen(names, self.pick // 2) if names and self.pick % 2 else ""
@@ -199,6 +205,7 @@ class EverybodyKilled(Fault):
         return world.storage is not None and bool(world.executors.running)
 
     def inject(self, world: World) -> None:
+        """Kill all containers: at once, or one time in three spread over up to 2 s."""
         kill_all_containers(world, 0.0 if self.pick % 3 else min(self.seconds, 2.0))
 
 
@@ -214,6 +221,7 @@ class HitDuringRestore(Fault):
         return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Force a restore, and cause a random failure just after a random one of its stages."""
         failure = FAILURES[self.pick // 4 % len(FAILURES)]
         delay = self.pick // 24 % 16 / 16 * _MAX_DELAY_SECONDS
         kill_all_containers(world, 0.0)
@@ -239,6 +247,7 @@ class TargetFailsRestore(Fault):
         return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Force a restore, and at a random stage disrupt the backup storage or the network."""
         kill_all_containers(world, 0.0)
         disrupt = (self._break_target, self._cut_target, self._cut_agents)[self.pick // 4 % 3]
         delay = self.pick // 12 % 16 / 16 * _MAX_DELAY_SECONDS
@@ -247,6 +256,7 @@ class TargetFailsRestore(Fault):
         )
 
     def _break_target(self, world: World) -> None:
+        """Make the backup storage fail reads in a random way, unless faults have stopped."""
         mode = _READ_FAILURE_MODES[self.pick // 192 % len(_READ_FAILURE_MODES)]
         setattr(world.storage, mode, not world.healed)
         world.undo_after(self.seconds * 2, lambda: setattr(world.storage, mode, False))
@@ -261,6 +271,7 @@ class TargetFailsRestore(Fault):
         )
 
     def _cut(self, world: World, links: list[tuple[str, str]]) -> None:
+        """Cut `links` for twice `seconds`, unless the run has stopped injecting faults."""
         if world.healed:
             return
         for link in links:
@@ -283,6 +294,7 @@ class BackupRots(Fault):
         return bool(world.operator.restorable())
 
     def inject(self, world: World) -> None:
+        """Damage or delete the newest intact backup, or one time in four the newest two."""
         assert world.storage is not None
         count = 1 + (self.pick % 4 == 0)
         for manifest in world.operator.restorable()[-count:]:
@@ -301,10 +313,12 @@ class OperatorRestores(Fault):
         return world.storage is not None and world.scheduler.model is not None
 
     def inject(self, world: World) -> None:
+        """Request a restore of a random backup (odd `pick`) or of the newest one."""
         backups = world.operator.restorable()
         if backups and self.pick % 2:
             world.operator.restore(chosen(backups, self.pick // 2).name)
         else:
+            # Half the time, allow an older backup in case the newest is damaged.
             world.operator.restore(older=self.pick // 2 % 2 == 0)
 
 
@@ -319,6 +333,7 @@ class OperatorSetsBack(Fault):
         return bool(world.operator.restorable())
 
     def inject(self, world: World) -> None:
+        """Restore over the running cluster, usually with a random failure at a random stage."""
         backups = world.operator.restorable()
         world.operator.restore(chosen(backups, self.pick).name, over_living=True)
         kind = _ROLLBACK_COMMANDS[self.pick // 8 % len(_ROLLBACK_COMMANDS)]
@@ -412,6 +427,7 @@ class TargetOutOfReach(Fault):
         return world.storage is not None
 
     def inject(self, world: World) -> None:
+        """Cut the backup storage off from the schedulers, the agents or both for a while."""
         network = world.network
         schedulers = tuple(scheduler.host.name for scheduler in world.schedulers)
         choices = (schedulers, world.mesos.agents, (*schedulers, *world.mesos.agents))
@@ -437,6 +453,7 @@ class HitDuringBackup(Fault):
         return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Request a backup, and cause a random failure during its upload or verification."""
         world.operator.back_up()
         during_verification = self.pick % 3 == 0
         delay = self.pick // 3 % 16 / 4

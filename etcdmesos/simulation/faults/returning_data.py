@@ -27,12 +27,13 @@ class DisksMountedLate(Fault):
         return bool(hosts_with_executors(world))
 
     def inject(self, world: World) -> None:
+        """Reboot members' machines without their data disks, and mount those much later."""
         outage_seconds = long_outage_seconds(world, self.pick, self.seconds)
         for number, host in enumerate(_victims(world, self.pick)):
             boot_without_disk(world, host)
-            restart = self.pick // 2 % 2 == 0
+            restart_agent = self.pick // 2 % 2 == 0
             world.undo_after(
-                outage_seconds + number * self.seconds, partial(mount, world, host, restart)
+                outage_seconds + number * self.seconds, partial(mount, world, host, restart_agent)
             )
 
 
@@ -47,6 +48,7 @@ class DeclaredDeadReturn(Fault):
         return bool(hosts_with_executors(world))
 
     def inject(self, world: World) -> None:
+        """Power members off, have the operator declare them dead, then power them on again."""
         detection_seconds = 6 * world.options.ping_timeout + 15.0
         for number, host in enumerate(_victims(world, self.pick), 1):
             world.mesos.power_off(host)

@@ -48,6 +48,7 @@ class SchedulerCrashes(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Crash the scheduler before a random one of its next seven commands, ignoring probes."""
         commands_left = self.pick % 7
 
         def should_crash(command: Command) -> bool:
@@ -68,6 +69,7 @@ class SchedulerCrashesAtLaunch(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Crash the scheduler just before or after a random one of its next launches."""
         launches_left = self.pick % (world.initial_settings.cluster_size + 1)
 
         def should_crash(command: Command) -> bool:
@@ -91,6 +93,7 @@ class SchedulerCrashesAtChange(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Crash the scheduler just before or after one of its next three membership changes."""
         changes_left = self.pick // 2 % 3
         crash_after = self.pick % 2 == 1
 
@@ -114,8 +117,9 @@ class SchedulerCrashesAtSave(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        seconds = None if self.pick % 3 == 0 else self.pick // 12 % 8 / 1000
-        world.scheduler.crash_at_save(1 + self.pick // 3 % 4, seconds)
+        """Crash the scheduler just before (None) or during one of its next four saves."""
+        seconds_into_save = None if self.pick % 3 == 0 else self.pick // 12 % 8 / 1000
+        world.scheduler.crash_at_save(1 + self.pick // 3 % 4, seconds_into_save)
 
 
 @frozen(kw_only=True)
@@ -165,6 +169,7 @@ class SchedulerReplaced(Fault):
         return world.scheduler.running and all(scheduler.host.up for scheduler in world.schedulers)
 
     def inject(self, world: World) -> None:
+        """Freeze the active scheduler for `seconds`, and let the other one take over at once."""
         old = world.scheduler
         (new,) = (scheduler for scheduler in world.schedulers if scheduler is not old)
         old.pause()
@@ -197,6 +202,7 @@ class SchedulerCutFromZooKeeper(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Cut the scheduler off from ZooKeeper; one time in four, in one direction only."""
         _cut_scheduler_from(world, ZOOKEEPER, self.pick % 4 == 0, self.seconds)
 
 
@@ -208,6 +214,7 @@ class SchedulerCutFromMaster(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Cut the scheduler off from the master; one time in four, in one direction only."""
         _cut_scheduler_from(world, MASTER, self.pick % 4 == 0, self.seconds)
 
 
@@ -235,6 +242,7 @@ class TakeoverContested(Fault):
         return world.scheduler.running and all(scheduler.host.up for scheduler in world.schedulers)
 
     def inject(self, world: World) -> None:
+        """Kill the scheduler, and freeze its successor during the save that claims the record."""
         first, second = world.schedulers
 
         def contest(successor: SchedulerHost, other: SchedulerHost) -> None:
@@ -251,6 +259,7 @@ class TakeoverContested(Fault):
     def _freeze_successor(
         self, world: World, successor: SchedulerHost, other: SchedulerHost
     ) -> None:
+        """Freeze `successor` and expire its session, so that `other` can take over instead."""
         successor.pause()
         world.zookeeper.expire_sessions_of(successor.process)
         if not world.settings.elected:
@@ -288,9 +297,11 @@ class SavesUnknown(Fault):
     write was applied."""
 
     def available(self, world: World) -> bool:
+        """Return whether no other fault is disturbing ZooKeeper's writes."""
         return world.zookeeper.fate is None
 
     def inject(self, world: World) -> None:
+        """For `seconds`, lose ZooKeeper writes and their responses at random."""
         random = world.random
 
         def fate() -> tuple[bool, bool]:
@@ -312,6 +323,7 @@ class StoreSlow(Fault):
         return world.zookeeper.stall == 0.0
 
     def inject(self, world: World) -> None:
+        """Delay every ZooKeeper request by 0.5 to 7.5 s, for `seconds`."""
         world.zookeeper.stall = 0.5 + self.pick % 8
 
         def undo() -> None:

@@ -21,6 +21,7 @@ class BareMountPoint(Fault):
     group = "disasters"
 
     def available(self, world: World) -> bool:
+        """Return whether the backup storage is mounted, and the cluster has served clients."""
         if world.options.backups_lost:
             return False  # the scheduler might never see this fault end
         record = world.ledger.saved_record
@@ -28,6 +29,7 @@ class BareMountPoint(Fault):
         return storage is not None and not storage.bare and record is not None and record.served
 
     def inject(self, world: World) -> None:
+        """Unmount the backup storage for minutes, and half the time restart the schedulers."""
         storage = world.storage
         assert storage is not None
         storage.bare = True

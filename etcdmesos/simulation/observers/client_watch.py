@@ -92,13 +92,14 @@ class ClientWatch:
         Return None if that depends on the client's place in the network, its timeouts, or which of
         two clusters it uses.
         """
+        # This also covers having no leader.  An alarm blocks writes.
         if all(leader.raft.state.alarms for leader in leaders):
             return False
         leader, *others = leaders
         return None if others or self._abandoned(leader) or not self.undisturbed(leader) else True
 
     def _abandoned(self, leader: EtcdProcess) -> bool:
-        """Return whether `leader` leads a former cluster or a failed seed, which get no clients."""
+        """Return whether `leader` is in neither the current cluster nor its pending successor."""
         record = self._world.ledger.saved_record
         if record is None or record.cluster_id in ("", hexadecimal(leader.cluster_id)):
             return False

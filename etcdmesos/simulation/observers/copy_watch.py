@@ -101,7 +101,8 @@ class CopyWatch:
     # What the product does
 
     def on_scheduler_step(self, fact: f.Stepped) -> None:
-        """Note the losses that a step accepts, its undo backup, and a newly announced cluster."""
+        """Note what a scheduler step means for the data: losses that the operator accepts, the
+        backup for undoing a rollback, and a new cluster that clients are directed to."""
         if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
             self._world.see(f.LossAccepted(request="uninstall"))
         answers = (
@@ -121,7 +122,7 @@ class CopyWatch:
             self.reach.on_cluster_healthy()
 
     def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
-        """Note which data an accepted operator's request allows the product to lose."""
+        """Note which data the operator agrees to lose with this accepted request."""
         if isinstance(request, e.ReseedAsked):
             self._world.see(f.LossAccepted(request="reseed", member=request.member))
         elif isinstance(request, e.RestoreAsked):
@@ -177,7 +178,11 @@ class CopyWatch:
                 self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
 
     def on_command_sent(self, command: Command) -> None:
-        """Take a census at a seed command, and note released holds and launched tokens."""
+        """Note the commands that start a new cluster, let a stopped etcd run, or launch tasks.
+
+        For a new cluster (`Seed`), record what all disks and backups hold, so that oracles can
+        check that the newest data was used.
+        """
         message = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
             census = self.census()
@@ -218,7 +223,7 @@ class CopyWatch:
         self._released.add(path)
 
     def on_snapshot_restored(self, token: str, snapshot: Snapshot) -> None:
-        """Note whether the seed that an executor has restored comes from a backup."""
+        """Note whether the new cluster with this `token` is being made from a backup."""
         storage = self._world.storage
         if storage is not None and storage.was_sent(snapshot):
             self._from_backups.add(token)
@@ -258,7 +263,7 @@ class CopyWatch:
             self._uncopyable.update(data.logged_keys())
 
     def on_late_mount(self, contents: list[OnDisk]) -> None:
-        """Note that a disk with these contents was mounted late."""
+        """Give the scheduler time to notice the data directories on a disk mounted late."""
         for content in contents:
             if isinstance(content, DataDirectory):
                 self._unnoticed_until[content] = self._world.clock.now + MOUNT_DETECTION_SECONDS
@@ -272,7 +277,7 @@ class CopyWatch:
         self._forgotten_since = min(self._forgotten_since, time)
 
     def on_deleted(self, host: Host, path: str, content: OnDisk) -> None:
-        """Report a deleted data directory if it was intact and the product caused its deletion."""
+        """Report an intact data directory that was deleted because of etcd-mesos, not a fault."""
         if not isinstance(content, DataDirectory) or not self._intact(content):
             return
         folder = sandbox_of(path)
@@ -300,13 +305,14 @@ class CopyWatch:
         )
 
     def _others_are_a_quorum(self, data: DataDirectory) -> bool:
+        """Return whether a quorum of the deleted `data`'s cluster still has its data on disk."""
         voters = self._members.voters(data.cluster_id)
         return len(voters & self._data_by_member(data.cluster_id, ()).keys()) >= quorum(len(voters))
 
     # What exists
 
     def census(self) -> f.Census:
-        """Return the copies from which a new cluster could be made now."""
+        """Return the data directories and backups from which a new cluster could be made now."""
         self.reach.poll()
         return f.Census(
             now=self._world.clock.now,
@@ -327,12 +333,15 @@ class CopyWatch:
         return hexadecimal(newest.cluster_id), frozenset(newest.raft.state.keys)
 
     def readable(self) -> Iterator[frozenset[str]]:
-        """Yield the keys of each copy that an operator could read, even if no record lists it."""
+        """Yield the keys in each data directory or backup that an operator could read now."""
         yield from (copy.keys for copy in self._durable_copies() if copy.reachable)
         yield from (self._as_copy(stored).keys for stored in self._on_disks() if stored.host.up)
 
     def can_rebuild(self) -> bool:
-        """Return whether a current member's data is on a volume, or held by an executor."""
+        """Return whether a lost record could be rebuilt from a current member's data.
+
+        That data must be on a volume, or in a running executor's sandbox.
+        """
         held = {executor.container.sandbox for executor in self._world.executors.running}
         folders = (
             sandbox_of(stored.path) for stored in self._on_disks() if self._in_use(stored.data)
@@ -364,10 +373,10 @@ class CopyWatch:
         return held and not self.reach.absence(stored.host.name).ongoing
 
     def _intact(self, data: DataDirectory) -> bool:
-        """Return whether the data counts as a copy.
+        """Return whether a data directory is non-empty, undamaged and usable for a recovery.
 
-        Unless an etcd has it open, it does not if the operator has written it off or its disk was
-        just mounted.
+        It is unusable if the operator has declared it gone or its disk was only just mounted,
+        unless an etcd has it open.
         """
         unnoticed = self._world.clock.now < self._unnoticed_until.get(data, 0.0)
         written_off = (unnoticed or data in self._declared_gone) and data.holder is None
@@ -381,6 +390,7 @@ class CopyWatch:
         )
 
     def _copies(self) -> Iterator[f.Copy]:
+        """Return the current members' usable data directories, and all backups."""
         return (copy for copy, _ in self._copies_by_cluster())
 
     def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
@@ -397,7 +407,7 @@ class CopyWatch:
             yield self._copy_at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
 
     def _durable_copies(self) -> Iterator[f.Copy]:
-        """Yield the copies that still exist, each extended with the stored change log."""
+        """Yield each existing data directory and backup, plus what the stored change log adds."""
         log = self._world.observer.log
         for copy, cluster in self._copies_by_cluster():
             keys = copy.keys
@@ -407,9 +417,10 @@ class CopyWatch:
                 yield evolve(copy, keys=keys)
 
     def _copies_with_change_log(self) -> Iterator[f.Copy]:
-        """Yield each copy twice: extended with the log in memory, and with the stored log too.
+        """Yield what each data directory and backup would hold after replaying the change log.
 
-        The second is reachable only while the backup target is.
+        Each appears twice: with the log in the scheduler's memory, and also with the stored log,
+        which is reachable only while the backup target is.
         """
         if not self._world.initial_settings.change_log_interval:
             return
@@ -439,6 +450,7 @@ class CopyWatch:
         return evolve(copy, destroyed=stored.destroyed, member=stored.path.rpartition("/")[2])
 
     def _copy_at(self, endpoint: str, name: str, keys: frozenset[str]) -> f.Copy:
+        """Describe a copy of the cluster's data at `endpoint`, with that machine's reachability."""
         absence = self.reach.absence(endpoint)
         return f.Copy(
             name=name,
@@ -456,7 +468,7 @@ class CopyWatch:
         return {item.data.member_id: item for item in stored if item.data.cluster_id == cluster}
 
     def _intact_majority(self) -> tuple[str, ...]:
-        """Return the machines of members of the announced cluster that could form a quorum.
+        """Return the machines whose data could give the current cluster a quorum, or ().
 
         Each member uses the member list that it has applied, so they must be a quorum in those
         lists too.

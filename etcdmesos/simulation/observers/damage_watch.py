@@ -67,7 +67,7 @@ class DamageWatch:
         return hexadecimal(snapshot.member_id) if snapshot.state.damage(snapshot.cluster_id) else ""
 
     def outvoted(self) -> tuple[str, ...]:
-        """Return the damaged voters' names, if they can be compared with an intact majority now."""
+        """Return the corrupt voters that a hash comparison with a sound majority would find."""
         voters = self.voters() if self._last_reported else []
         damaged = [voter for voter in voters if voter.raft.state.damage(voter.cluster_id)]
         if not damaged or not self._may_compare(voters):
@@ -87,13 +87,13 @@ class DamageWatch:
         )
 
     def alarm_raised(self) -> bool:
-        """Return whether the serving cluster has a CORRUPT alarm, and can be compared."""
+        """Return whether a CORRUPT alarm is raised, and the scheduler may compare data hashes."""
         voters = self.voters()
         raised = any(voter.raft.state.has_alarm(CORRUPT) for voter in voters)
         return raised and self._may_compare(voters)
 
     def comparable_since(self, time: float) -> bool:
-        """Return whether any comparison since `time` would have found the damaged voters."""
+        """Return whether every hash comparison since `time` would have found the corruption."""
         if not self.outvoted():
             return False
         self._detect_disturbance()
@@ -109,6 +109,7 @@ class DamageWatch:
         return [member for member in members if member.member_id in self._members.voters(cluster)]
 
     def _may_compare(self, voters: list[EtcdProcess]) -> bool:
+        """Return whether hash comparisons are enabled, and etcd's authentication permits them."""
         world = self._world
         access = world.has_etcd_user or not any(voter.raft.state.users for voter in voters)
         return bool(world.initial_settings.compare_interval) and access
@@ -120,7 +121,7 @@ class DamageWatch:
         self._detect_disturbance()
 
     def _detect_disturbance(self) -> None:
-        """Note a disturbance if anything since the last poll could have failed a comparison."""
+        """Note the time if anything since the last poll could have failed a hash comparison."""
         world = self._world
         voters = self.voters()
         faults = sum(n for name, n in world.faults_injected.items() if name != DataDiffers.name)
@@ -134,6 +135,7 @@ class DamageWatch:
         self._conditions = conditions
 
     def _all_can_respond(self, voters: list[EtcdProcess]) -> bool:
+        """Return whether nothing keeps the scheduler from getting every voter's data hash."""
         world = self._world
         network = self._world.network
         if not voters or network.fate is not None or network.impaired():
@@ -147,4 +149,5 @@ class DamageWatch:
         return all_running and not slow and not paused and self._may_compare(voters)
 
     def _note_disturbance(self) -> None:
+        """Remember that a comparison of the members' data hashes could have failed just now."""
         self._disturbed_at = self._world.clock.now

@@ -122,7 +122,7 @@ class GrayWatch:
         }
 
     def on_scheduler_step(self, fact: f.Stepped) -> None:
-        """Show the decisions of one step to the oracles."""
+        """Report the step's planned stops, actions against slow members, and repairs."""
         world = self._world
         if fact.step.model.record.epoch != fact.before.record.epoch:
             return  # a record that was loaded has the decisions of another scheduler

@@ -118,16 +118,15 @@ class LogWatch:
             self._only_in_memory[key] = self._world.scheduler.process
 
     def _known_delivery_times(self) -> dict[str, float]:
-        """Return each key's delivery time, unless only an earlier scheduler's memory had the
-        key."""
+        """Return when each key reached a scheduler, omitting keys lost with a former one."""
         active = self._world.scheduler.process
         unstored = self._only_in_memory
         return {k: at for k, at in self._delivered.items() if unstored.get(k, active) == active}
 
     def on_suspect_logs(self, parts: Iterable[SuspectLog]) -> None:
-        """Note the parts of the log that a scheduler no longer trusts.
+        """Note the parts of the change log that the scheduler suspects of corruption.
 
-        That excuses their writes only in a cluster where a member has really been damaged.
+        A restore may lack their writes, but only if a member of that cluster really was corrupt.
         """
         damaged = self._world.ledger.damage.present
         self._suspect = [part for part in parts if part.cluster_id in damaged]
@@ -144,14 +143,15 @@ class LogWatch:
                     self._delivered.pop(key, None)
 
     def _is_suspect(self, segment: Segment) -> bool:
+        """Return whether the scheduler suspects that `segment` came from a corrupt member."""
         return any(part.covers(segment.cluster_id, segment.extent) for part in self._suspect)
 
     def note_disturbance(self) -> None:
-        """Note that the follower has a reason to store a segment early, or to request a backup."""
+        """Note an event that justifies an early change log segment, or an extra backup."""
         self._disturbed_at = self._world.clock.now
 
     def calm_since(self) -> float:
-        """Return the time of the follower's last disturbance.  Any new fault is one."""
+        """Return when an event, such as a new fault, last justified extra segments or backups."""
         faults = sum(self._world.faults_injected.values())
         if faults != self._faults:
             self._faults = faults
@@ -225,10 +225,10 @@ class LogWatch:
     def extend_keys(
         self, keys: frozenset[str], cluster: str, *, stored: bool, in_memory: bool = True
     ) -> frozenset[str]:
-        """Return a copy's `keys` with the writes that follow them in the cluster's change log.
+        """Return the `keys` of a data directory or backup, plus the logged writes that follow.
 
-        `stored` includes the log at the target, and `in_memory` the log that the active scheduler
-        has in memory.
+        `stored` includes the change log at the backup target, and `in_memory` the log that the
+        active scheduler has in memory.
         """
         port = self._world.scheduler.change_log if in_memory else None
         recent = port.following.recent() if port is not None else None

@@ -78,6 +78,7 @@ class MemberWatch:
     def _report_change(
         self, entry: Entry, before: dict[int, Member], after: dict[int, Member]
     ) -> None:
+        """Tell the oracles of the addition, promotion or removal that `entry` has applied."""
         kind = entry.kind.name.lower()
         member_id = entry.data.id if kind == "add" else entry.data
         member = after.get(member_id) or before.get(member_id)

@@ -186,6 +186,7 @@ class Observer:
     def _on_executor_message(
         self, task_id: str, event: MessageReceived, before: Model, after: Model
     ) -> None:
+        """Report a scheduler's command to this executor, for the check of epoch fencing."""
         command = orders.decode(event.data)
         if isinstance(command, orders.Order) and command.task_id == task_id:
             self._world.see(
@@ -281,7 +282,7 @@ class Observer:
         )
 
     def _on_entry_applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
-        """Pass an applied raft entry to the watches, and report commits by an older cluster."""
+        """Pass an applied Raft entry to the observers, and report commits by an older cluster."""
         token = self._token_of(process)
         self.copies.on_entry_applied(process)
         self.log.on_entry_applied(process, entry)
@@ -376,6 +377,7 @@ class Observer:
         raise AssertionError(f"{process!r} has no known owner")
 
     def _on_leader_elected(self, process: EtcdProcess) -> None:
+        """Report a new leader's keys, so that an oracle can look for lost acknowledged writes."""
         if self._world.ledger.acknowledged:
             token = self._token_of(process)
             cluster = hexadecimal(process.cluster_id)
@@ -397,14 +399,17 @@ class Observer:
         )
 
     def _must_free(self, total: Resources) -> bool:
-        """Return whether anything is reserved, except for a framework whose record was lost."""
+        """Return whether an agent's resources have a reservation that an uninstall must free.
+
+        Reservations of an earlier framework, whose record was lost, are exempt.
+        """
         reserved = render(total - total.unreserved)
         claims = (claim_of(Resource.from_json(resource)) for resource in reserved)
         lost = self._world.ledger.other_frameworks
         return any(claim is None or claim.framework_id not in lost for claim in claims)
 
     def data_at_rest(self) -> f.DataAtRest:
-        """Return the keys that clients can read now, and the copies that exist."""
+        """Return the keys that clients can read now, and what all disks and backups hold."""
         cluster, keys = self.copies.served()
         return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.census())
 
@@ -443,6 +448,7 @@ class Observer:
         )
 
     def _never_joined(self, record: Record | None) -> frozenset[str]:
+        """Return the recorded members outside Mesos that never joined the cluster."""
         external = self._world.outsiders
         if record is None or external is None:
             return frozenset()
@@ -464,6 +470,7 @@ class Observer:
         )
 
     def _considers_itself_active(self, scheduler: SchedulerHost, record: Record | None) -> bool:
+        """Return whether `scheduler` believes that it is the active one, and not a standby."""
         model = scheduler.model
         if model is None or not model.leadership.held:
             return False
@@ -535,7 +542,7 @@ def _keys_in_log(process: EtcdProcess) -> frozenset[str]:
 
 
 def _can_be_seed(data: DataDirectory) -> bool:
-    """Return whether this is a voter's intact data.  A learner may not have received any yet."""
+    """Return whether a reseed could use `data`: it must be intact, and belong to a voter."""
     return not data.empty and not data.damaged and data.member_id in data.state().voters
 
 

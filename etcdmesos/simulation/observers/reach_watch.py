@@ -40,7 +40,7 @@ class Absence:
     """The longest outage so far, in seconds."""
 
     def note(self, now: float, *, absent: bool, watched: float) -> None:
-        """Add the result of one poll.
+        """Start, extend or end the outage with the result of one reachability poll.
 
         `watched` is the number of seconds since the last poll, or 0 if no scheduler can act.
         """
@@ -56,7 +56,7 @@ class Absence:
 
     @property
     def over(self) -> bool:
-        """Return whether a scheduler has had time to notice the return."""
+        """Return whether the outage ended long enough ago for a scheduler to have noticed."""
         return self.visibly_back_for >= DETECTION_SECONDS
 
     @property
@@ -112,15 +112,15 @@ class ReachWatch:
             self._cuts[pair].note(now, absent=pair in impaired, watched=watched)
 
     def on_declared_dead(self, host: Host) -> None:
-        """Count the machine's current absence as long enough: the operator has ended the wait."""
+        """Backdate the machine's outage by the reseed timeout, which `declare-dead` skips."""
         self._absences[host.name].began -= self._world.initial_settings.reseed_timeout
 
     def on_hold_released(self, host: Host) -> None:
-        """Note that the scheduler lets the held etcd on this machine start again."""
+        """Note that the scheduler restarts the etcd that it had stopped on this machine."""
         self._restarted.add(host)
 
     def on_cluster_healthy(self) -> None:
-        """Forget earlier restarts, which excuse nothing once the cluster is healthy."""
+        """Forget which etcds were restarted, so that a later hang counts as curable again."""
         self._restarted.clear()
 
     def _hanging_again(self) -> set[Host]:
@@ -135,6 +135,7 @@ class ReachWatch:
             if executor.core.model.record.held
         }
         paused = {process.host for process in world.etcd.processes if process.paused}
+        # An etcd that hung and is now kept stopped (held) still counts as hanging.
         still_frozen = {host for host in held if self._frozen[host.name].ongoing}
         return (paused & self._restarted) | still_frozen
 
@@ -178,6 +179,7 @@ class ReachWatch:
         return agent is not None and agent.connected
 
     def _target_works(self) -> bool:
+        """Return whether the scheduler can read from the backup storage."""
         world = self._world
         storage = self._world.storage
         assert storage is not None

@@ -177,16 +177,16 @@ class Ledger:
         return self.last_record_by_process.get(process, self.saved_record)
 
     def first_generation(self, generation: int) -> int:
-        """Return the generation in which a cluster began.  A rebuild gives it a higher number."""
+        """Return a cluster's original generation, which rebuilding a lost record renumbers."""
         return self.renumbered.get(generation, generation)
 
     def is_attempt(self, generation: int) -> bool:
-        """Return whether `generation` is above the current one, and has never been current."""
+        """Return whether `generation` is that of a reseed or restore that has not taken effect."""
         current = self.saved_record.generation if self.saved_record is not None else 0
         return generation > current and generation not in self.restores.ever_current
 
     def is_rebuild(self, fact: f.Stored) -> bool:
-        """Return whether this is the first save of a rebuilt record."""
+        """Return whether this is the first save of a record that was rebuilt after its loss."""
         rebuilt_epoch = self.knowledge_of(fact.process).rebuilt_epoch
         return 0 < rebuilt_epoch == fact.record.epoch and rebuilt_epoch not in self.writer_of_epoch
 
@@ -195,7 +195,7 @@ class Ledger:
         return task_id in self.unconfirmed_holds | self.failing | self.readers
 
     def hear(self, fact: f.Fact) -> None:
-        """Note what a scheduler has learned from `fact`.  This runs before the oracles."""
+        """Record what a scheduler has learned from the event `fact`, before oracles check it."""
         if isinstance(fact, f.Stepped):
             learn_from_step(self.knowledge_of(fact.process), fact, self.settings)
             if isinstance(fact.event, RESTORE_EVENTS):
@@ -223,7 +223,7 @@ class Ledger:
         return max(revisions, default=0)
 
     def note(self, fact: f.Fact) -> None:
-        """Note the effects of `fact`.  This runs after the oracles."""
+        """Record the effects of the event `fact`, after the oracles have checked it."""
         handler = _FACT_HANDLERS.get(type(fact))
         if handler is not None:
             handler(self, fact)
@@ -332,6 +332,7 @@ def _note_record_erased(ledger: Ledger, _: f.Erased) -> None:
 
 
 def _note_etcd_start(ledger: Ledger, fact: f.EtcdStarted) -> None:
+    """Note a running etcd, and the first use of its data directory, cluster ID and token."""
     ledger.running_etcds[fact.executor] = RunningEtcd(
         fact.directory.partition(":")[0], fact.member, fact.generation, fact.volume
     )
@@ -345,12 +346,14 @@ def _note_etcd_start(ledger: Ledger, fact: f.EtcdStarted) -> None:
 
 
 def _note_etcd_exit(ledger: Ledger, fact: f.EtcdEnded) -> None:
+    """Note that an etcd has stopped, and that its member has data from now on."""
     etcd = ledger.running_etcds.pop(fact.executor, None)
     if etcd is not None:
         ledger.with_data.add(etcd.member)
 
 
 def _note_status_update(ledger: Ledger, fact: f.UpdateSent) -> None:
+    """Note an executor whose status update says that its etcd keeps failing."""
     if fact.failing:
         ledger.failing.add(fact.executor)
 
@@ -369,6 +372,7 @@ def _note_accepted_loss(ledger: Ledger, fact: f.LossAccepted) -> None:
 
 
 def _note_certificate(ledger: Ledger, fact: f.ExecutorCommandReceived) -> None:
+    """Track the highest scheduler epoch in which each executor was sent a TLS certificate."""
     if fact.certifies:
         highest_epoch = ledger.certificate_epochs.get(fact.executor, 0)
         ledger.certificate_epochs[fact.executor] = max(highest_epoch, fact.epoch)
@@ -387,6 +391,7 @@ def _note_sandbox_deleted(ledger: Ledger, fact: f.SandboxCollected) -> None:
 
 
 def _note_data_moved(ledger: Ledger, fact: f.DataMoved) -> None:
+    """Track a data directory that moves to another sandbox, or into or out of "aside/"."""
     source, target = f"{fact.host}:{fact.source}", f"{fact.host}:{fact.target}"
     if sandbox_of(source) != sandbox_of(target):
         # Another task takes the data over.
@@ -399,6 +404,7 @@ def _note_data_moved(ledger: Ledger, fact: f.DataMoved) -> None:
 
 
 def _note_backup_completed(ledger: Ledger, fact: f.BackupCompleted) -> None:
+    """Note a finished backup: its time, whether it is intact, and whether quorum was lost."""
     if is_regular(fact.manifest):
         ledger.log.backed_up_at.append(fact.now)
     if fact.sound:
@@ -421,6 +427,7 @@ def _note_empty_segment(ledger: Ledger, fact: f.SegmentArrived) -> None:
 
 
 def _note_forced_reopen(ledger: Ledger, _: f.ReopenForced) -> None:
+    """Note that the operator forced writes back on in a cluster that was read-only for a move."""
     ledger.log.forced_open = True
 
 
@@ -471,7 +478,7 @@ _registered: dict[str, Oracle] = {}
 
 
 def oracle(invariant: Invariant, *kinds: type[Fact]) -> Callable[[OracleFunction], OracleFunction]:
-    """Register a function as an oracle of `invariant` for these kinds of facts, by default all."""
+    """Register a function as a check of `invariant` on these event classes, by default all."""
     if callable(invariant):
         raise TypeError("@oracle needs an invariant first, as in @oracle(Invariant.STRAYS)")
 

@@ -98,6 +98,7 @@ def restores_reach_the_end_of_the_log(_ledger: Ledger, fact: SnapshotBuilt) -> I
 def closed_logs_are_complete(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     """Check that a restore that says that the cluster was closed has every write that the cluster
     has acknowledged, unless the operator has reopened it by force."""
+    # Closed means made read-only for a move, so no write may follow the end of the log.
     if not fact.closed or ledger.log.forced_open:
         return
     acknowledged = (
@@ -138,6 +139,7 @@ def unrestorable_problem(ledger: Ledger, fact: LogAtRest) -> str:
 @oracle(Invariant.CHANGE_LOG, SegmentArrived)
 def idle_clusters_store_little(ledger: Ledger, fact: SegmentArrived) -> Iterator[str]:
     """Check that an undisturbed change log follower seldom stores an empty segment."""
+    # `calm_since` is the last disturbance, which would excuse extra segments.
     since = max(fact.calm_since, fact.now - IDLE_SECONDS)
     earlier = [at for at in ledger.log.empty_at.get(fact.backup, ()) if at > since]
     if not fact.written and len(earlier) + 1 >= IDLE_SEGMENTS:

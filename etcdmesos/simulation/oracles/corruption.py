@@ -140,6 +140,7 @@ def damage_is_not_backed_up(ledger: Ledger, fact: BackupCompleted) -> Iterator[s
 def the_marked_are_no_seeds(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that the data of a member that was marked becomes a seed only if an operator has named
     it."""
+    # Marked means saved as corrupt.  The seed is the member whose data a reseed uses.
     reseed = fact.record.reseed
     damage = ledger.damage
     if reseed is None or reseed.stage is not ReseedStage.SEEDING or reseed.point is not None:

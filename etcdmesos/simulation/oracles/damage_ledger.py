@@ -66,7 +66,7 @@ class DamageLedger:
             self.requested_seeds.add(fact.event.member)
 
     def note_command(self, fact: f.CommandSent, knowledge: SchedulerKnowledge) -> None:
-        """Note the damage or marks at the time of a comparison, a backup or a removal."""
+        """Note who is damaged or marked corrupt when a comparison, backup or removal starts."""
         command = fact.command
         if isinstance(command, HashMembers) and knowledge.corrupt_alarms():
             self.at_comparison[fact.process] = set(self.ever_damaged)
@@ -78,7 +78,7 @@ class DamageLedger:
             self.removed_at.setdefault(command.id, fact.now)
 
     def keep_marks_of(self, members: Iterable[Member]) -> None:
-        """Forget the marks that were lost with the record, which is their only store."""
+        """Keep only the `corrupt` flags of `members`.  The others were lost with the record."""
         self.marked = {member.id: member.name for member in members if member.corrupt}
         self.removed_at = {key: at for key, at in self.removed_at.items() if key in self.marked}
 

@@ -62,7 +62,7 @@ def acknowledged_writes_are_kept(
 
 
 def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
-    """Report the writes that a new cluster started without, although a usable copy had them."""
+    """Report the writes that a new cluster lacks, although a usable disk or backup had them."""
     beginning = ledger.data.clusters.get(cluster)
     if beginning is None:
         return
@@ -88,10 +88,11 @@ def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
 def _consent_covers(
     ledger: Ledger, consent: Consent, began: ClusterBegan, copy: Copy, write: WriteAcknowledged
 ) -> bool:
-    """Return whether an operator's request lets the new cluster do without this write of this
-    copy."""
+    """Return whether the operator's request, `consent`, excuses a new cluster's loss of `write`,
+    although `copy` (a data directory or backup) had it."""
     request = consent.fact
     if ledger.data.position(write.cluster) >= consent.cluster_count:
+        # The write's cluster started only after the request.
         return False
     if request.request == "restore -over-living":
         return write.key in began.census.undo or write.key in began.census.uncopyable
@@ -99,18 +100,19 @@ def _consent_covers(
         return request.request == "uninstall" or began.from_backup
     if request.member:
         return copy.member != request.member
+    # A plain reseed gives up only unreachable data, and an unfinished reseed's writes.
     return copy.away > 0 or _seed_abandoned(ledger, consent, write)
 
 
 def _seed_abandoned(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:
-    """Return whether the operator asked for a reseed instead of the unverified seed that took
-    `write`."""
+    """Return whether `write` went to a new cluster that was never announced to clients, and that
+    the operator gave up by requesting another reseed."""
     position = ledger.data.position(write.cluster)
     return consent.fact.request == "reseed" and consent.announced < position < consent.cluster_count
 
 
 def _check_destroyed_copy(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
-    """Report the required writes whose last copy the product has destroyed."""
+    """Report the required writes whose last copy on disk etcd-mesos itself has destroyed."""
     if not fact.needed:
         return
     if lost := _keys_without_other_copy(fact, _required_writes(ledger)):
@@ -181,7 +183,7 @@ def _report_avoidable_loss(
     copies: Iterable[Copy],
     usable: Callable[[Copy, WriteAcknowledged], bool],
 ) -> Iterator[str]:
-    """Report the usable copy that has most of the `lost` writes, if any has some."""
+    """Report the usable data directory or backup that has most of the `lost` writes, if any."""
     keys_per_copy = [
         ([write.key for write in lost if write.key in copy.keys and usable(copy, write)], copy)
         for copy in copies

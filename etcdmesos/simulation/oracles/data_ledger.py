@@ -53,13 +53,16 @@ class DataLedger:
         return start.position if start is not None else 0
 
     def note_cluster(self, fact: f.ClusterBegan) -> None:
-        """Note a new cluster."""
+        """Note a new cluster.  Revisions start over unless it comes from a reseed or restore."""
         self.clusters[fact.cluster] = ClusterStart(fact, len(self.clusters), self.accepted)
         if not fact.seeded:
             self.revisions.clear()
 
     def note_announcement(self, fact: f.ClusterAnnounced) -> None:
-        """Note that a cluster has replaced all earlier ones, and expire the requests for that."""
+        """Note that clients are now directed to a new cluster.
+
+        The operator's permissions to lose writes expire if they were given before it started.
+        """
         census = self.clusters[fact.cluster].fact.census
         self.rolled_back -= self.clusters[fact.cluster].fact.keys
         if self.has_accepted("restore -over-living"):
@@ -81,14 +84,14 @@ class DataLedger:
         self.accepted += (Consent(fact, len(self.clusters), announced),)
 
     def has_accepted(self, request: str) -> bool:
-        """Return whether an operator's request of this kind still applies."""
+        """Return whether the operator's consent to data loss by `request` still applies."""
         return any(consent.fact.request == request for consent in self.accepted)
 
     def was_left_behind(self, write: f.WriteAcknowledged) -> bool:
-        """Return whether the announced cluster started without this write of an earlier cluster.
+        """Return whether the cluster that clients now use started without this earlier write.
 
-        Either that loss was checked then, or the earlier cluster took the write while it was cut
-        off.
+        Either the loss was checked at that start, or the replaced cluster accepted the write while
+        it was cut off.
         """
         if self.announced is None:
             return False

@@ -213,10 +213,10 @@ def _request_accepted(fact: f.Stepped) -> bool:
 
 
 def _held_tasks(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
-    """Return the tasks whose executors last reported that etcd is held for a reseed.
+    """Return the tasks whose executors last reported keeping etcd stopped for a reseed.
 
-    A report on the attempt that created the current cluster is stale, because its seed member has
-    been released since.
+    A report on the reseed that created the current cluster is stale, because that cluster's first
+    member has started since.
     """
     return {
         task_id
@@ -257,7 +257,7 @@ def _on_member_probed(
 
 
 def _track_stall(knowledge: SchedulerKnowledge, name: str, health: MemberHealth) -> None:
-    """Update `stalled_since` with a member's new answer."""
+    """Track since when a member has had a blocked database, or has lagged without progress."""
     answers = (health, *(probe.health for probe in knowledge.last_probes.values()))
     committed = max(a.commit_index for a in answers if a.cluster_id == health.cluster_id)
     advanced = (
@@ -277,6 +277,7 @@ def reports_leader(health: MemberHealth) -> bool:
 
 
 def _on_leadership_gained(knowledge: SchedulerKnowledge, _: e.LeadershipGained) -> None:
+    """Note that this scheduler is elected.  Its wait before a reseed starts over."""
     knowledge.is_active = True
     knowledge.quorum_possible_at = knowledge.now
 
@@ -292,6 +293,7 @@ def _on_framework_refused(knowledge: SchedulerKnowledge, _: e.FrameworkRefused) 
 
 
 def _on_subscribed(knowledge: SchedulerKnowledge, _: e.Subscribed) -> None:
+    """Forget what the last subscription showed, and restart the wait before a reseed."""
     knowledge.subscribed = True
     knowledge.quorum_possible_at = knowledge.now
     knowledge.subscriptions += 1
@@ -309,6 +311,7 @@ def _on_disconnected(knowledge: SchedulerKnowledge, _: e.Disconnected) -> None:
 
 
 def _on_master_state(knowledge: SchedulerKnowledge, event: e.MasterStateRead) -> None:
+    """Keep the master's state, unless it was requested in an earlier subscription."""
     if event.subscription == knowledge.subscriptions:
         knowledge.master_state = event.state
 
@@ -404,6 +407,7 @@ def _on_command_finished(
 
 
 def _on_command_failed(knowledge: SchedulerKnowledge, event: CommandFailed) -> None:
+    """Note what a failed membership change, probe or launch tells the scheduler."""
     _on_command_finished(knowledge, event)
     if isinstance(event.command, c.ProbeMember):
         knowledge.current_probes.pop(event.command.member, None)
@@ -448,7 +452,7 @@ def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
 
 
 def readdressed_members(record: Record) -> set[str]:
-    """Return the members whose data has a task at another address than the one that peers use."""
+    """Return the members that now run at another address than the one that their peers know."""
     return {m.name for m in record.members if len(m.tasks) == 1 and m.address != m.host}
 
 

@@ -71,6 +71,7 @@ def kills_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     record = ledger.record_of(fact.process)
     if not isinstance(command, Kill | Shutdown) or record is None or record.uninstalling:
         return
+    # `renewal` is the reason for a planned restart, and is empty otherwise.
     for member in record.members:
         for task in member.tasks:
             recorded_id = task.id if isinstance(command, Kill) else task.executor_id
@@ -364,6 +365,7 @@ RESTORE_STAGE_BY_COMMAND = {
 @oracle(Invariant.INTENT, CommandSent)
 def orders_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     """Check that hold and seed commands are sent only after the record shows them."""
+    # A reseed sends these to executors: Hold stops etcd, and Seed starts the new cluster.
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, SendMessage) or record is None:
         return

@@ -31,7 +31,7 @@ Each framework counts these from 1.
 
 
 def before_save(ledger: Ledger, fact: f.Stored) -> None:
-    """Prepare the ledger for the oracles that check this save."""
+    """Before oracles check a save, adjust their history for a lost or rolled-back record."""
     _follow_framework(ledger, fact.record)
     if ledger.is_rebuild(fact):
         _record_rebuilt(ledger, fact.record)
@@ -41,7 +41,7 @@ def before_save(ledger: Ledger, fact: f.Stored) -> None:
 
 
 def record_replaced(ledger: Ledger, fact: f.RecordReplaced) -> None:
-    """Continue from the record that a fault has left, if any."""
+    """Reset the oracles' history to match a record that a fault has rolled back or deleted."""
     record = fact.record
     ledger.record_replaced = True
     ledger.saved_record = record
@@ -71,7 +71,7 @@ def _record_rebuilt(ledger: Ledger, record: Record) -> None:
 
 
 def _continue_from(ledger: Ledger, record: Record) -> None:
-    """Make `record` the basis of comparisons, although it does not follow from the last save."""
+    """Make the oracles compare later saves with this rolled-back or rebuilt `record`."""
     ledger.saved_record = record
     ledger.restores.lost = record.lost_members
     for member in (*record.members, *record.lost_members):
@@ -88,7 +88,7 @@ def _current_and_former_members(record: Record) -> tuple[Member, ...]:
 
 
 def _names_after(ledger: Ledger, record: Record) -> Iterator[str]:
-    """Yield the members and tasks whose numbers `record` has not reached."""
+    """Yield the used member names and task IDs that are too new for `record` to know of."""
     members = filter(OWN_MEMBER_NAME.fullmatch, ledger.generation_of)
     yield from (name for name in members if task_number(name) >= record.next_member)
     last_task_number = {
@@ -100,7 +100,7 @@ def _names_after(ledger: Ledger, record: Record) -> Iterator[str]:
 
 
 def _reuse_names(ledger: Ledger, record: Record) -> None:
-    """Drop the history of the forgotten names that `record` gives to a new member or task."""
+    """Forget the earlier use of names that were lost with a record, if `record` reuses them."""
     names = {member.name for member in record.members}
     names |= {task.id for member in _current_and_former_members(record) for task in member.tasks}
     for name in names & ledger.forgotten_names:
@@ -116,7 +116,7 @@ def _reuse_names(ledger: Ledger, record: Record) -> None:
 
 
 def _reuse_generation(ledger: Ledger, record: Record) -> None:
-    """Drop a forgotten attempt once `record` has chosen another seed for its generation."""
+    """Forget a reseed or restore that was lost with a record, once its generation is reused."""
     generation = _seed_generation(record)
     if generation in ledger.forgotten_generations:
         ledger.forgotten_generations.remove(generation)
@@ -126,7 +126,7 @@ def _reuse_generation(ledger: Ledger, record: Record) -> None:
 
 
 def _seed_generation(record: Record) -> int:
-    """Return the generation of the attempt whose seed member is saved, or 0."""
+    """Return the generation of the reseed or restore whose first member is chosen, or 0."""
     if record.reseed is not None and record.reseed.stage is ReseedStage.SEEDING:
         return record.reseed.generation
     restore = record.restore
@@ -136,7 +136,10 @@ def _seed_generation(record: Record) -> int:
 
 
 def _follow_framework(ledger: Ledger, record: Record) -> None:
-    """Switch to the names and generations of the record's framework once it has members."""
+    """Swap in the ledger's history of the record's Mesos framework, if that has changed.
+
+    Each framework numbers its members and generations from 1.  A record without members is ignored.
+    """
     if not _current_and_former_members(record) or record.framework_id == ledger.framework_id:
         return
     if ledger.record_replaced:

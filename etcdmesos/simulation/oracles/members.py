@@ -56,7 +56,7 @@ def rebuilt_records_fit_what_runs(ledger: Ledger, fact: Stored) -> Iterator[str]
 
 
 def _is_committed_seed(before: Record | None, after: Record, name: str) -> bool:
-    """Return whether the save makes the seed member `name` the first member of a new cluster."""
+    """Return whether the save completes a reseed from the data of member `name`."""
     reseed = before.reseed if before is not None else None
     return reseed is not None and (name, after.generation) == (reseed.seed, reseed.generation)
 
@@ -217,6 +217,7 @@ def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
 @oracle(Invariant.BOOTSTRAP, Stored)
 def served_is_for_ever(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that `served` is never reset, and that only a seed changes the generation after it."""
+    # `served` means that the cluster has had clients.  Only a reseed or restore may replace it.
     before, after = ledger.saved_record, fact.record
     if before is None or not before.served:
         return
@@ -227,7 +228,7 @@ def served_is_for_ever(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 
 def _seeding_generations(record: Record) -> Iterator[int]:
-    """Yield the generation of the reseed or restore that is in its seeding stage."""
+    """Yield the generation of the reseed or restore that is starting its new cluster."""
     reseed = record.reseed
     restore = record.restore
     if reseed is not None and reseed.stage is ReseedStage.SEEDING:
@@ -347,7 +348,7 @@ def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
 
 
 def _describe_new_cluster(ledger: Ledger, fact: Stepped) -> str:
-    """Describe the cluster that this step starts without a new request, or return ""."""
+    """Describe the bootstrap or repeated -restore-from that this step begins, or return ""."""
     before = fact.before.record
     record = fact.step.model.record
     if record.served or before.members:
@@ -446,6 +447,7 @@ def outsiders_are_exchanged_one_by_one(ledger: Ledger, fact: Stored) -> Iterator
 
 
 def _external_voters(record: Record) -> list[str]:
+    """Return the voters outside Mesos, except those declared dead, which have a dummy task."""
     return [
         member.name
         for member in record.members

@@ -28,7 +28,7 @@ def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) 
 
 
 def _abandoned_seeds(ledger: Ledger, saved: str) -> Iterator[str]:
-    """Report the served seeds that never became current, once a later cluster is saved."""
+    """Report proxied writes to a reseeded or restored cluster that was abandoned for `saved`."""
     for cluster in sorted(ledger.proxy.served.difference(ledger.proxy.committed)):
         beginning = ledger.data.clusters[cluster]
         if beginning.fact.seeded and beginning.position < ledger.data.position(saved):

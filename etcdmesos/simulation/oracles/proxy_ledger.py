@@ -24,7 +24,11 @@ class ProxyLedger:
         return self.committed[-1] if self.committed else ""
 
     def note_save(self, cluster: str, *, rebuilt: bool) -> None:
-        """Note a saved record.  A rebuild can bring back a former cluster, but a rollback can't."""
+        """Make a newly saved cluster ID the current one.
+
+        A former cluster becomes current again only if a lost record was `rebuilt` from it, not if
+        the record was rolled back.
+        """
         if rebuilt and cluster in self.committed:
             self.committed.remove(cluster)
         if cluster and cluster not in self.committed:

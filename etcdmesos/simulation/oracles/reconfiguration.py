@@ -266,9 +266,10 @@ def the_serving_stay(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
 
 
 def _counts_as_corrupt(ledger: Ledger, fact: CommandSent, member: Member) -> bool:
-    """Return whether the member is marked as corrupt, or, without comparisons, has etcd's alarm.
+    """Return whether the scheduler has reason to treat `member` as corrupt.
 
-    `only_the_damaged_are_marked` checks the mark itself.
+    With hash comparisons enabled, that is the saved flag, which `only_the_damaged_are_marked`
+    checks.  Otherwise it is etcd's CORRUPT alarm.
     """
     if ledger.settings.compare_interval:
         return member.corrupt
@@ -379,11 +380,12 @@ def _is_rollout_undone(record: Record | None) -> bool:
 
 
 def _launch_settings(member: Member) -> list[str]:
-    """Return the settings of the member's last task as sorted words, to compare with a goal."""
+    """Return the last task's settings as sorted "name=value" words, as in `Rollout.goal`."""
     launch_config = member.tasks[-1].given
     return sorted(" ".join(f"{name}={value}" for name, value in launch_config.items()).split())
 
 
 def _resources_differ(member: Member, former: Mapping[str, str]) -> bool:
+    """Return whether the member's last task has other resources than the settings `former`."""
     launch_config = member.tasks[-1].given if member.tasks else {}
     return any(launch_config.get(name) != former.get(name) for name in AMOUNTS)

@@ -167,6 +167,7 @@ def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
         return
     if before is not None and before.generation != reseed.generation:
         yield f"generation {reseed.generation} has a seed member, but no hold came first"
+    # A held member's executor has confirmed that it keeps etcd stopped.
     held = _held_members(knowledge, record, reseed)
     safe = lacks_quorum_without(record, dead_members(knowledge, record) | held)
     if reseed.proven and not safe:
@@ -200,6 +201,7 @@ def the_proven_serve_alone(ledger: Ledger, fact: Committed) -> Iterator[str]:
 
     A cluster that an earlier, unproven reseed replaced may still serve.
     """
+    # Proven safe means that too many old voters were dead or stopped to form a quorum.
     generation = ledger.generation_of_token.get(fact.token, 0)
     for old_generation, reseed in ledger.committed_reseeds.items():
         replaced = old_generation <= generation < reseed.generation
@@ -250,6 +252,7 @@ def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     record = fact.record
     reseed = fact.record.reseed
     knowledge = ledger.knowledge_of(fact.process)
+    # The seed is the member whose data the reseed uses.  `reseed.member` is an operator's choice.
     if reseed is None or reseed.member or not _enters_seeding(before, reseed):
         return
     if reseed.point is not None:
@@ -275,6 +278,7 @@ def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
 @oracle(Invariant.SEED, EtcdStarted)
 def the_held_stay_down(_ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no etcd is started on the data of a member that is held."""
+    # Held means that the scheduler has told the executor to keep etcd stopped.
     if fact.held:
         yield f"{fact.executor} starts etcd while its member is held"
 
@@ -282,6 +286,7 @@ def the_held_stay_down(_ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
 @oracle(Invariant.SEED, EtcdStarted)
 def holds_come_before_seeds(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
     """Check that no quorum of the old cluster runs when a proven safe seed starts."""
+    # The seed is a reseed's first member.  `proven` claims that the old quorum is stopped.
     record = ledger.saved_record
     reseed = ledger.seeds.get(fact.generation)
     if record is None or reseed is None or not reseed.proven:
@@ -383,6 +388,7 @@ def attempts_have_their_own_generations(ledger: Ledger, fact: Stored) -> Iterato
         return
     if reseed.generation <= before.generation:
         yield f"an attempt uses generation {reseed.generation}, but {before.generation} is current"
+    # A reseed holds the survivors (stops their etcd), and releases them if it is cancelled.
     was_holding = before.reseed is not None and before.reseed.stage is not ReseedStage.RELEASING
     same_generation = before.reseed is not None and before.reseed.generation == reseed.generation
     if reseed.stage is ReseedStage.RELEASING and was_holding and same_generation:
@@ -426,7 +432,7 @@ def what_is_set_aside_is_kept(
 
 
 def _reseed_advances(before: Reseed | None, after: Reseed) -> bool:
-    """Return whether a save begins a reseed attempt, or moves it a stage closer to seeding."""
+    """Return whether a save begins a reseed, or moves it closer to starting the new cluster."""
     if after.stage is ReseedStage.RELEASING:
         return False
     if before is None or before.stage is ReseedStage.RELEASING:
@@ -435,7 +441,7 @@ def _reseed_advances(before: Reseed | None, after: Reseed) -> bool:
 
 
 def _enters_seeding(before: Reseed | None, after: Reseed) -> bool:
-    """Return whether a save is the first of its generation in the seeding stage."""
+    """Return whether this save moves a reseed to SEEDING, where the new cluster starts."""
     if after.stage is not ReseedStage.SEEDING:
         return False
     previous = (before.stage, before.generation) if before is not None else None
@@ -443,7 +449,8 @@ def _enters_seeding(before: Reseed | None, after: Reseed) -> bool:
 
 
 def _held_members(knowledge: SchedulerKnowledge, record: Record, reseed: Reseed) -> set[str]:
-    """Return the members whose executors have confirmed the hold for this attempt and epoch."""
+    """Return the members whose executors confirmed, in this epoch, that etcd is stopped for
+    `reseed`."""
     held = set()
     for member in record.members:
         report = knowledge.reports.get(member.tasks[-1].id if member.tasks else "")

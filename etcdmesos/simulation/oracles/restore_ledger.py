@@ -86,7 +86,7 @@ class RestoreLedger:
                 self.rollback_requests[process] = acknowledged_revision
 
     def note_save(self, before: Record | None, after: Record) -> None:
-        """Note the attempt in a saved record, and the ancestry of a new generation."""
+        """Note a saved restore, and where the data of a newly current cluster came from."""
         self.ever_current.add(after.generation)
         restore = after.restore
         if restore is not None and restore_in_progress(before) is None:
@@ -108,7 +108,7 @@ class RestoreLedger:
             self.ancestry[after.generation] = Ancestry(before.generation)
 
     def inherit(self, other: RestoreLedger) -> None:
-        """Take over what another framework's ledger knows of the target and the schedulers."""
+        """Copy the backups and requests from `other`, since they outlive a Mesos framework."""
         self.verified_backups = other.verified_backups
         self.checked = other.checked
         self.requested = other.requested

@@ -123,8 +123,7 @@ def only_what_was_read_back_is_restored(ledger: Ledger, fact: Stored) -> Iterato
 
 
 def _revision_matches(ledger: Ledger, manifest: Manifest, point: RestorePoint) -> bool:
-    """Return whether the point has the manifest's revision, or the one that the snapshot really
-    has."""
+    """Return whether the restore point's revision is the manifest's or the built snapshot's."""
     built = ledger.log.built.get(point.sha256)
     return point.revision in (manifest.revision, built.revision if built is not None else None)
 
@@ -188,10 +187,7 @@ def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator
 
 
 def _lost_quorum(record: Record) -> bool:
-    """Return whether a reseed is in progress that began after a loss of quorum.
-
-    It may use a backup.
-    """
+    """Return whether a reseed is in progress because of quorum loss, and not for a rollback."""
     return record.reseed is not None and not record.reseed.cluster_was_serving
 
 
@@ -390,7 +386,10 @@ def failed_restores_change_nothing(ledger: Ledger, fact: Stored) -> Iterator[str
 
 
 def _is_unchanged(member: Member, lost: Member) -> bool:
-    """Return whether `member` still has the sandbox of `lost`, and its tasks unless restarted."""
+    """Return whether `member` matches `lost`, its entry from before the restore.
+
+    The sandbox must be the same, and so must the tasks unless the member has restarted.
+    """
     former_task_ids = {task.id for task in lost.tasks}
     restarted = any(task.id not in former_task_ids for task in member.tasks)
     return member.sandbox == lost.sandbox and (restarted or member.tasks == lost.tasks)

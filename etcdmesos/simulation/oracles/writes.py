@@ -163,15 +163,18 @@ def _reason_codes(fact: Settled, model: Model) -> set[Code]:
 
 
 def _extra_members(record: Record) -> int:
-    """Return 1 if an adopted cluster of size 1 still has its last external member, otherwise 0."""
+    """Return how many members above the target size are acceptable.
+
+    That is 1 while an adopted cluster of size 1 still has its last member outside Mesos.
+    """
     moves_in = record.move is not None and record.move.stage is MoveStage.IN
     return int(moves_in and record.target_size == 1 and len(record.members) > 1)
 
 
 def _adoption_problem(record: Record) -> str:
-    """Describe an unfinished adoption, or return "".
+    """Describe the members that an adoption has failed to move into Mesos, or return "".
 
-    A move-out may wait for the operator for ever.
+    A move out of Mesos is exempt, because it may wait for the operator for ever.
     """
     if record.move is None or record.move.stage is MoveStage.OUT:
         return ""

@@ -13,8 +13,8 @@ from etcdmesos.simulation.planted.registry import planted, replacing
 
 @planted("acknowledged_writes_are_kept")
 def knows_machines_only_by_address() -> Cores:
-    """A machine with a new address counts as lost.  An older copy becomes the cluster, although the
-    newest one is reachable."""
+    """Plant a bug: a machine with a new address counts as lost instead of being recognized, so the
+    cluster recovers from older data although the newest is reachable."""
 
     def match_by_address(offers: Sequence[Offer], member: Member, _record: Record) -> list[Offer]:
         return [offer for offer in offers if offer.address == member.host]

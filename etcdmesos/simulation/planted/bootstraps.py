@@ -26,8 +26,8 @@ SHORT_TIMEOUT_SECONDS = 15.0
 
 @planted("only_the_hopeless_are_given_up", "served_is_for_ever", "members_leave_the_list_first")
 def bootstraps_again_when_all_are_dead() -> Cores:
-    """The scheduler bootstraps whenever no member is running, as the original etcd-mesos did.  An
-    empty cluster replaces one that had data."""
+    """Plant a bug: the scheduler bootstraps an empty cluster whenever no member is running, as the
+    original etcd-mesos did, instead of recovering the data."""
 
     def never_served(context: Context) -> bool:
         return CONDITIONS["never_served"](context) or CONDITIONS["all_members_lost"](context)
@@ -58,7 +58,8 @@ def bootstraps_again_when_all_are_dead() -> Cores:
 
 @planted("served_is_for_ever")
 def forgets_that_it_served() -> Cores:
-    """A new scheduler loads the members, but forgets that the cluster has served."""
+    """Plant a bug: a new scheduler loads the members, but forgets that the cluster has served
+    clients and so must never be bootstrapped again."""
 
     def handle(context: Context) -> Context:
         return ACTIONS["handle_record_loaded"](context).update_record(served=False)
@@ -68,7 +69,7 @@ def forgets_that_it_served() -> Cores:
 
 @planted("serving_is_noted")
 def does_not_note_that_it_serves() -> Cores:
-    """The scheduler does not record that it has seen a member serving."""
+    """Plant a bug: the scheduler sees a member serving, but fails to set `served` in its record."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_member_probed"](context)
@@ -79,13 +80,15 @@ def does_not_note_that_it_serves() -> Cores:
 
 @planted("no_bootstrap_beside_backups")
 def bootstraps_beside_its_backups() -> Cores:
-    """A scheduler without a record ignores the backups of the cluster that was lost."""
+    """Plant a bug: a scheduler without a record bootstraps an empty cluster, although the backups
+    of a lost cluster with the same name should block that."""
     return scheduler_with(actions={"find_unended_timelines": lambda context: context})
 
 
 @planted("looks_around_before_a_bootstrap")
 def bootstraps_beside_a_namesake() -> Cores:
-    """The scheduler ignores the tasks of another framework with the same name."""
+    """Plant a bug: the scheduler ignores the tasks of another framework with the same name, which
+    should block a bootstrap."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -102,8 +105,8 @@ def bootstraps_beside_a_namesake() -> Cores:
 
 @planted("looks_around_before_a_bootstrap")
 def what_is_shown_is_all_there_is() -> Cores:
-    """The master's ACLs hide all frameworks, and the scheduler concludes that no other cluster has
-    its name."""
+    """Plant a bug: when the master's ACLs hide all frameworks, the scheduler concludes that no
+    other cluster has its name, instead of noticing that even its own framework is missing."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -122,7 +125,8 @@ def what_is_shown_is_all_there_is() -> Cores:
 
 @planted("looks_around_before_a_bootstrap")
 def does_not_wait_for_agents() -> Cores:
-    """The scheduler does not wait for agents that the master still expects to return."""
+    """Plant a bug: a bootstrap does not wait for agents that the master still expects to return,
+    although they may run an earlier cluster."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -135,7 +139,7 @@ def does_not_wait_for_agents() -> Cores:
 
 @planted("only_the_hopeless_are_given_up")
 def gives_up_a_quorum() -> Cores:
-    """A slow bootstrap is abandoned, no matter how many members have started."""
+    """Plant a bug: a slow bootstrap is abandoned even if a quorum has started and may hold data."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -151,7 +155,7 @@ def gives_up_a_quorum() -> Cores:
 
 @planted("only_the_hopeless_are_given_up", "kills_are_on_record")
 def one_dead_member_ends_the_attempt() -> Cores:
-    """One dead member fails the bootstrap, even if a quorum is running."""
+    """Plant a bug: one dead member aborts the bootstrap, although a running quorum must be kept."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -176,13 +180,14 @@ NOT_SAVED_REASON = "the record was not saved"
 
 @planted("only_the_leader_acts")
 def acts_after_suspension() -> Cores:
-    """The scheduler keeps acting while its ZooKeeper session is suspended."""
+    """Plant a bug: the scheduler acts instead of pausing while its ZooKeeper session is
+    suspended."""
     return scheduler_with(actions={"handle_leadership_suspended": lambda context: context})
 
 
 @planted("only_the_leader_acts")
 def goes_on_without_its_session() -> Cores:
-    """An elected scheduler stays active even after it loses its session."""
+    """Plant a bug: the active scheduler does not step down when it loses its ZooKeeper session."""
 
     def ignore(context: Context) -> Context:
         return context
@@ -194,7 +199,8 @@ def goes_on_without_its_session() -> Cores:
 
 @planted("only_the_leader_acts")
 def a_standby_takes_the_record_over() -> Cores:
-    """Every scheduler that reads the record claims the next epoch, even a standby."""
+    """Plant a bug: a standby that reads the record claims the next epoch (the schedulers' fencing
+    number), which only the elected scheduler may do."""
 
     def handle(context: Context) -> Context:
         leadership = evolve(context.model.leadership, held=True)
@@ -205,7 +211,8 @@ def a_standby_takes_the_record_over() -> Cores:
 
 @planted("the_failed_over_stay_away", "the_core_takes_everything_in")
 def kicks_the_other_off() -> Cores:
-    """The scheduler treats "Framework failed over" as a broken connection, and subscribes again."""
+    """Plant a bug: on "Framework failed over" the scheduler subscribes again instead of exiting,
+    which disconnects its successor."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_framework_refused"](context)
@@ -217,8 +224,8 @@ def kicks_the_other_off() -> Cores:
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
 def takes_an_unknown_epoch_for_its_own() -> Cores:
-    """The scheduler assumes that it wrote any record with its epoch, even if its first save was
-    never confirmed (a bug that the simulation found)."""
+    """Plant a bug: after an unconfirmed first save, the scheduler assumes that it wrote any record
+    with its epoch, although a rival may have claimed that epoch (the simulation found this)."""
 
     def handle(context: Context) -> Context:
         store = evolve(context.model.store, epoch_claim_failed=False)
@@ -229,7 +236,8 @@ def takes_an_unknown_epoch_for_its_own() -> Cores:
 
 @planted("changes_follow_a_write")
 def asks_again_without_a_fence() -> Cores:
-    """The scheduler retries a saved membership change without writing the record again."""
+    """Plant a bug: the scheduler retries a membership change without saving the record again, which
+    is how it would notice that another scheduler has taken over."""
 
     def around(step: ClusterStep) -> ClusterStep:
         def unfenced(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
@@ -252,7 +260,8 @@ def asks_again_without_a_fence() -> Cores:
 
 @planted("launches_are_on_record", "changes_are_on_record", "subscribes_after_takeover")
 def takes_an_unknown_write_for_done() -> Cores:
-    """The scheduler assumes that an unanswered save succeeded, and sends the step's commands."""
+    """Plant a bug: after an unanswered save, the scheduler sends the commands that depend on it
+    instead of reading the record again."""
 
     def handle_save_failed(context: Context) -> Context:
         event = context.event
@@ -278,7 +287,7 @@ def takes_an_unknown_write_for_done() -> Cores:
 
 @planted("nothing_grows_beside_written_data", "it_ends_well")
 def replacements_found_a_cluster() -> Cores:
-    """A replacement is launched like an initial member, as if there were no cluster to join."""
+    """Plant a bug: a replacement starts with cluster state "new" instead of "existing"."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)

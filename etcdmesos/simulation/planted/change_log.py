@@ -27,8 +27,8 @@ ROUNDING_SECONDS = 3.0
 
 @planted("segments_hold_the_history")
 def renumbers_what_it_reads() -> Cores:
-    """A new watch starts one revision early, and the repeated revision is stored as the next
-    one."""
+    """Plant a bug: the change log's watch starts one revision early, and stores each revision under
+    the next number instead of its own."""
 
     class Renumbering(ChangeRecorder):
         def __init__(self, start_watch: Any, *args: Any, **kwargs: Any) -> None:
@@ -63,6 +63,8 @@ def _with_changed_backup_check(change: Callable[[CheckBackup], CheckBackup]) -> 
 
 
 def _with_shifted_restore_time(seconds: float) -> Cores:
+    """Return controllers that miss the requested time of a point-in-time restore by `seconds`."""
+
     def change(command: CheckBackup) -> CheckBackup:
         at = command.source.at
         if at is None or not at.time or at.revision:
@@ -74,33 +76,35 @@ def _with_shifted_restore_time(seconds: float) -> Cores:
 
 @planted("moments_are_exact")
 def rounds_moments_up() -> Cores:
-    """The restore time is rounded up by some seconds, so the unwanted write is restored too."""
+    """Plant a bug: a point-in-time restore stops some seconds after the requested time, so the
+    unwanted write is restored too."""
     return _with_shifted_restore_time(ROUNDING_SECONDS)
 
 
 @planted("moments_are_exact")
 def rounds_moments_down() -> Cores:
-    """The restore time is rounded down by some seconds, although the log has the writes in
-    between."""
+    """Plant a bug: a point-in-time restore stops some seconds before the requested time, although
+    the change log has the writes in between."""
     return _with_shifted_restore_time(-ROUNDING_SECONDS)
 
 
 @planted("restores_reach_the_end_of_the_log")
 def restores_the_snapshot_alone() -> Cores:
-    """A lost cluster is restored from its newest backup, without the log."""
+    """Plant a bug: a restore uses only the backup, instead of also replaying the change log."""
     return _with_changed_backup_check(lambda command: evolve(command, with_log=False))
 
 
 @planted("acknowledged_writes_are_kept")
 def reseeds_without_the_log() -> Cores:
-    """A reseed takes the survivor as it is, although the scheduler has newer writes in memory."""
+    """Plant a bug: a reseed uses only the survivor's data, instead of adding the newer writes that
+    the scheduler's change log has in memory."""
     return replacing(real_cores(), change_log, applies=lambda *_: False)
 
 
 @planted("needed_segments_stay")
 def deletes_the_log_with_a_newer_backup() -> Cores:
-    """A backup's log is deleted once the next backup is verified, including the writes that were
-    stored during that backup."""
+    """Plant a bug: a backup's change log is deleted once the next backup is verified, although the
+    writes that were logged while that next backup ran are still needed."""
 
     class Deleting(ChangeRecorder):
         def _open(self, command: OpenLog, log: ChangeLog) -> Event:
@@ -113,23 +117,26 @@ def deletes_the_log_with_a_newer_backup() -> Cores:
 
 @planted("the_log_has_no_silent_hole")
 def goes_on_after_a_gap() -> Cores:
-    """After a compaction the watch starts again at the newest revision, without a new backup."""
+    """Plant a bug: when a compaction leaves a gap in the change log, logging continues at the
+    newest revision instead of starting from a new backup."""
     return replacing(real_cores(), follower, new_backup_reason=lambda *_, **__: "")
 
 
 @planted("idle_clusters_store_little")
 def stores_empty_segments_all_the_time() -> Cores:
-    """A segment is stored at every interval, whether there are writes or not."""
+    """Plant a bug: an idle cluster stores an empty change log segment every 10 s, not rarely."""
     return replacing(real_cores(), follower, IDLE_SEGMENT_SECONDS=10.0)
 
 
 @planted("backups_are_not_endless")
 def every_log_is_too_long() -> Cores:
-    """The first segment already reaches the log's length limit, so each backup triggers another."""
+    """Plant a bug: a change log counts as full after one segment, so each backup triggers
+    another."""
     return replacing(real_cores(), follower, MAX_SEGMENTS_PER_BACKUP=1)
 
 
 @planted("closed_logs_are_complete")
 def reopens_before_the_mark_is_gone() -> Cores:
-    """Writes are allowed again while the target still says that the cluster is closed."""
+    """Plant a bug: a cluster that was made read-only for a move accepts writes again before the
+    backup target's marker, which says that no more writes follow, is removed."""
     return replacing(real_cores(), closing, closed_mark_removed=lambda _: True)

@@ -29,8 +29,8 @@ MARKING_ORACLE = "only_the_damaged_are_marked"
 
 @planted(MARKING_ORACLE)
 def trusts_the_first_hash() -> Cores:
-    """The first member's hash counts as the right one, so the majority is replaced when that member
-    is the damaged one."""
+    """Plant a bug: the first member's hash is trusted instead of the majority's, so the sound
+    members are replaced when the first one is damaged."""
 
     def trust_first(hashes: Mapping[str, DataHash], *_: object) -> Comparison:
         return compare(hashes, majority=1)
@@ -40,7 +40,8 @@ def trusts_the_first_hash() -> Cores:
 
 @planted("damaged_members_leave")
 def compares_only_hashes() -> Cores:
-    """Revisions are not compared, so an idle member that has lost its last write stays."""
+    """Plant a bug: the corruption check compares hashes but not revisions, so it misses an idle
+    member that has lost its last write."""
     return replacing(
         scheduler_with(), comparing, compare=lambda hashes, majority, _: compare(hashes, majority)
     )
@@ -48,7 +49,8 @@ def compares_only_hashes() -> Cores:
 
 @planted(MARKING_ORACLE)
 def trusts_the_name_in_the_alarm() -> Cores:
-    """The member that etcd's alarm names is marked as corrupt without a comparison."""
+    """Plant a bug: the member that etcd's CORRUPT alarm names is marked as corrupt at once, instead
+    of after a comparison of the members' hashes."""
 
     def plan(context: Context) -> Context:
         alarms = alarm._corrupt_alarms(context.model, context.now)
@@ -59,7 +61,8 @@ def trusts_the_name_in_the_alarm() -> Cores:
 
 @planted("alarms_outlast_the_damage")
 def disarms_at_once() -> Cores:
-    """CORRUPT is disarmed as soon as a member is marked, while that member still votes."""
+    """Plant a bug: the CORRUPT alarm is disarmed as soon as a member is marked as corrupt, instead
+    of after that member's removal."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -80,26 +83,27 @@ def disarms_at_once() -> Cores:
 
 @planted("disagreements_are_not_outvoted")
 def adds_beside_a_disagreement() -> Cores:
-    """A dead member is replaced although the two others differ.  The new one gets the damaged
-    leader's snapshot, and the two outvote the sound member."""
+    """Plant a bug: a dead member is replaced although the two others' data differs, so the new one
+    gets the damaged leader's snapshot and helps to outvote the sound member."""
     return replacing(scheduler_with(), next_change, members_disagree=lambda _: False)
 
 
 @planted("damaged_members_leave")
 def never_confirms_a_difference() -> Cores:
-    """A difference is checked again and again, and no member is ever marked."""
+    """Plant a bug: a member whose data differs is checked forever instead of marked as corrupt."""
     return replacing(scheduler_with(), comparing, mark_corrupt=lambda context, _: context)
 
 
 @planted("moments_are_exact")
 def trusts_the_log_of_a_corrupt_leader() -> Cores:
-    """The leader is replaced, but the history that was read from it stays in the change log."""
+    """Plant a bug: the change log that was read from a corrupt leader is not marked as suspect."""
     return replacing(scheduler_with(), comparing, suspect_log_from=lambda context, _: context)
 
 
 @planted("damage_is_not_backed_up")
 def backs_up_without_comparing() -> Cores:
-    """A backup does not wait for a comparison, so it includes any damage since the last one."""
+    """Plant a bug: a backup does not wait for a comparison of the members' hashes, so it may
+    contain corrupt data."""
     return replacing(
         scheduler_with(), schedule, wait_for_comparison=lambda context, _: (context, False)
     )
@@ -107,7 +111,8 @@ def backs_up_without_comparing() -> Cores:
 
 @planted("the_marked_are_no_seeds")
 def forgets_the_marks_without_a_quorum() -> Cores:
-    """The marks are dropped when quorum is lost, so the corrupt member can become the seed."""
+    """Plant a bug: the members' `corrupt` flags are cleared when quorum is lost, so a reseed can
+    rebuild the cluster from corrupt data."""
 
     def clear_marks(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
@@ -123,5 +128,5 @@ def forgets_the_marks_without_a_quorum() -> Cores:
 
 @planted("damaged_data_is_kept")
 def discards_corrupt_data() -> Cores:
-    """A corrupt member is removed like a dead one: its task is killed, and its data is deleted."""
+    """Plant a bug: a removed corrupt member's data is deleted instead of kept for inspection."""
     return replacing(scheduler_with(), removal, leftovers_after_corruption=lambda *_: ())

@@ -17,7 +17,7 @@ from etcdmesos.statemachine.step import CommandDone, CommandFailed
 
 @planted("the_end_is_told_after_it")
 def says_the_end_before_etcd_is_reaped() -> Cores:
-    """A killed task is reported as soon as the signal is sent."""
+    """Plant a bug: a task is reported as killed when etcd is signalled, not when it has exited."""
 
     def etcd_gone(context: Context) -> bool:
         return (
@@ -29,8 +29,8 @@ def says_the_end_before_etcd_is_reaped() -> Cores:
 
 @planted("running_means_serving")
 def says_running_at_once() -> Cores:
-    """The executor reports TASK_RUNNING as soon as etcd's process starts, as the original
-    etcd-mesos did."""
+    """Plant a bug: the executor reports TASK_RUNNING when etcd's process starts, as the original
+    etcd-mesos did, instead of when etcd serves."""
 
     def serving(context: Context) -> bool:
         return context.model.etcd.process is Process.ALIVE
@@ -40,7 +40,7 @@ def says_running_at_once() -> Cores:
 
 @planted("one_etcd_per_executor", "the_core_takes_everything_in")
 def starts_a_second_etcd() -> Cores:
-    """The executor starts a new etcd without stopping the unresponsive one."""
+    """Plant a bug: the executor starts a new etcd without first stopping the unresponsive one."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_probe"](context)
@@ -62,7 +62,8 @@ def starts_a_second_etcd() -> Cores:
 
 @planted("data_belongs_to_one_member")
 def starts_again_without_its_data() -> Cores:
-    """Every start of etcd gets an empty data directory, so the member forgets its votes and log."""
+    """Plant a bug: a restarted etcd gets an empty data directory instead of its own, so the member
+    forgets its votes and log."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_start"](context)
@@ -84,12 +85,13 @@ def starts_again_without_its_data() -> Cores:
 
 
 def _with_new_data_directory(argument: str, run: int) -> str:
+    """Append the number of etcd's start to a --data-dir argument, and leave others unchanged."""
     return f"{argument}-{run}" if argument.startswith("--data-dir=") else argument
 
 
 @planted("members_keep_their_data", "data_belongs_to_one_member")
 def begins_without_the_data_that_is_there() -> Cores:
-    """A member's second task starts like its first: without data, under the same name."""
+    """Plant a bug: a relaunched member starts empty, instead of with its previous task's data."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_preparation"](context)
@@ -104,7 +106,7 @@ def begins_without_the_data_that_is_there() -> Cores:
 
 @planted("it_ends_well")
 def never_restarts() -> Cores:
-    """The executor keeps running, but never restarts a crashed etcd."""
+    """Plant a bug: the executor keeps running, but never restarts a crashed etcd."""
     return executor_with(
         {"plan_restart": lambda context: context}, {"restart_due": lambda _: False}
     )
@@ -112,7 +114,8 @@ def never_restarts() -> Cores:
 
 @planted("updates_reach_their_agents", "it_ends_well")
 def drops_updates_without_an_agent() -> Cores:
-    """The executor drops status updates while its agent is down, as pymesos does."""
+    """Plant a bug: while its agent is down, the executor drops status updates, as pymesos does,
+    instead of queueing them."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_disconnected"](context)
@@ -127,7 +130,7 @@ def drops_updates_without_an_agent() -> Cores:
 
 @planted("updates_reach_their_agents", "it_ends_well")
 def a_failed_update_is_not_repeated() -> Cores:
-    """A status update is sent only once, and a failure is only logged."""
+    """Plant a bug: the executor drops a status update that failed to send, instead of retrying."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_command_result"](context)
@@ -145,14 +148,15 @@ def a_failed_update_is_not_repeated() -> Cores:
 
 @planted("it_does_not_spin", "it_ends_well", "no_stray_survives")
 def stays_after_a_kill() -> Cores:
-    """After its final update, the executor keeps running and holds its resources (a known bug of
-    the original etcd-mesos)."""
+    """Plant a bug: after its final status update, the executor keeps its resources instead of
+    exiting (a known bug of the original etcd-mesos)."""
     return executor_with(conditions={"final_update_acknowledged_or_timed_out": lambda _: False})
 
 
 @planted("the_deposed_order_nothing")
 def takes_orders_of_an_old_epoch() -> Cores:
-    """The executor accepts a command without comparing its epoch with the highest one seen."""
+    """Plant a bug: the executor obeys a replaced scheduler, instead of rejecting commands whose
+    epoch is below the highest one seen."""
 
     def handle(context: Context) -> Context:
         highest_epoch = context.model.record.epoch
@@ -164,7 +168,8 @@ def takes_orders_of_an_old_epoch() -> Cores:
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
 def believes_a_peer_that_replays_its_log() -> Cores:
-    """After a crash the executor asks the peers, and exits as removed if none of them lists it."""
+    """Plant a bug: after a crash the executor exits as removed if no peer lists its member,
+    although a peer that is still replaying its log has an outdated list."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -190,6 +195,6 @@ def believes_a_peer_that_replays_its_log() -> Cores:
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
 def gives_up_on_a_full_disk() -> Cores:
-    """The executor fails its task after five restarts although it holds data, and Mesos deletes the
-    sandbox."""
+    """Plant a bug: an executor that holds data fails its task after five restarts instead of
+    retrying, and Mesos deletes the sandbox."""
     return executor_with(conditions={"nothing_to_keep": lambda _: True})

@@ -20,19 +20,22 @@ from etcdmesos.simulation.planted.registry import planted, replacing, scheduler_
 
 @planted("a_stuck_member_does_not_serve")
 def an_answer_is_service() -> Cores:
-    """A member counts as serving if it answers and names the leader, whatever it applies."""
+    """Plant a bug: a member that responds and names the leader counts as serving, even if it has
+    stopped applying Raft entries."""
     return replacing(scheduler_with(), measurements, _stalled_since=lambda *_: None)
 
 
 @planted("no_planned_stop_beside_a_stuck_member")
 def restarts_beside_a_stuck_member() -> Cores:
-    """A planned restart does not wait for a member whose disk hangs."""
+    """Plant a bug: a planned restart proceeds instead of waiting while another member's disk
+    hangs."""
     return replacing(scheduler_with(), budget, disruption_blocker=lambda *_: None)
 
 
 @planted("only_slow_members_are_blamed")
 def blames_the_leader_for_a_slow_scheduler() -> Cores:
-    """The leader's response time is compared with a fixed limit, and not with its peers."""
+    """Plant a bug: the leader's response time is compared with a fixed limit instead of its peers'
+    times, so the scheduler's own slow link gets the leader blamed."""
 
     def leads_slowly(view: MemberView) -> bool:
         leads = view.latest is not None and view.latest.leader == view.latest.member_id
@@ -47,7 +50,7 @@ def blames_the_leader_for_a_slow_scheduler() -> Cores:
 
 @planted("slow_disks_cause_no_repair")
 def replaces_every_slow_disk() -> Cores:
-    """A member with a slow disk is replaced, although the disks of its peers are just as slow."""
+    """Plant a bug: a member with a slow disk is replaced even if its peers' disks are as slow."""
 
     def plan(context: Context) -> Context:
         for member in context.model.record.members:

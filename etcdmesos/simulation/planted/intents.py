@@ -28,8 +28,8 @@ FIXED_CLUSTER_TOKEN = "etcd"  # noqa: S105 (not a secret)
 
 @planted("launches_are_on_record")
 def launches_before_the_save() -> Cores:
-    """A task is launched one step before the record is saved.  The original etcd-mesos saved a
-    member only when its task was running."""
+    """Plant a bug: a task is launched before it is saved in the record instead of after, as in the
+    original etcd-mesos."""
 
     def drop_save(result: Step[Model, Record]) -> Step[Model, Record]:
         launches = any(isinstance(command, Launch) for command in result.commands)
@@ -40,8 +40,8 @@ def launches_before_the_save() -> Cores:
 
 @planted("launches_are_on_record")
 def gang_members_disagree() -> Cores:
-    """Tasks that are launched together get different cluster configurations (a known bug of the
-    original etcd-mesos)."""
+    """Plant a bug: the initial members get different --initial-cluster lists instead of the same
+    one (a known bug of the original etcd-mesos)."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
@@ -74,7 +74,7 @@ def _with_fewer_peers(data: bytes, peer_count: int) -> bytes:
 
 @planted("launches_are_on_record", "the_deposed_are_not_obeyed")
 def reuses_a_task_id() -> Cores:
-    """The numbering of task IDs restarts with each bootstrap attempt."""
+    """Plant a bug: each bootstrap attempt reuses the same task IDs, which must be unique."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
@@ -113,7 +113,8 @@ def reuses_a_task_id() -> Cores:
 
 @planted("names_are_used_once")
 def reuses_a_member_number() -> Cores:
-    """The member numbers of an abandoned bootstrap are used again."""
+    """Plant a bug: a bootstrap reuses the member names of an abandoned one, instead of new
+    names."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
@@ -125,7 +126,8 @@ def reuses_a_member_number() -> Cores:
 
 @planted("data_belongs_to_one_member", "nothing_grows_beside_written_data")
 def one_token_for_all_generations() -> Cores:
-    """The token depends only on the cluster's name, so old members can join a new attempt."""
+    """Plant a bug: all bootstrap attempts share one cluster token instead of each having its own,
+    so an abandoned attempt's members can join the next."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
@@ -153,7 +155,8 @@ def one_token_for_all_generations() -> Cores:
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
 def epoch_is_not_raised() -> Cores:
-    """A new scheduler keeps the previous scheduler's epoch."""
+    """Plant a bug: a new scheduler keeps its predecessor's epoch (the fencing number) instead of
+    incrementing it."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_record_loaded"](context)
@@ -167,7 +170,7 @@ def epoch_is_not_raised() -> Cores:
 
 @planted("subscribes_after_takeover")
 def subscribes_before_the_takeover() -> Cores:
-    """Mesos and the record store are contacted at the same time."""
+    """Plant a bug: a new scheduler subscribes to Mesos without first claiming the stored record."""
 
     def plan(context: Context) -> Context:
         mesos = context.model.mesos
@@ -181,8 +184,8 @@ def subscribes_before_the_takeover() -> Cores:
 
 @planted("nothing_changes_without_links", "only_the_leader_acts", "kills_are_on_record")
 def acts_while_recovering() -> Cores:
-    """The scheduler replaces members and kills tasks in every phase, even before it knows their
-    state."""
+    """Plant a bug: the scheduler replaces members and kills tasks while it is still recovering,
+    instead of waiting until it knows their state."""
 
     def chart(definition: Definition) -> Definition:
         transitions = tuple(
@@ -198,7 +201,8 @@ def acts_while_recovering() -> Cores:
 
 @planted("nothing_changes_without_links", "only_the_hopeless_are_given_up")
 def skips_the_reconciliation() -> Cores:
-    """The scheduler acts as soon as it has subscribed, without reconciling its tasks."""
+    """Plant a bug: the scheduler acts once it has subscribed, without first reconciling its
+    tasks."""
 
     def is_ready(context: Context) -> bool:
         model = context.model
@@ -210,7 +214,8 @@ def skips_the_reconciliation() -> Cores:
 
 @planted("nothing_changes_without_links")
 def does_not_look_around() -> Cores:
-    """The scheduler does not wait for the master's state."""
+    """Plant a bug: the scheduler assumes that Mesos has no other framework, instead of reading the
+    master's state before it acts."""
 
     def is_ready(context: Context) -> bool:
         mesos = context.model.mesos
@@ -242,8 +247,8 @@ def does_not_look_around() -> Cores:
 
 @planted("kills_are_on_record", "nothing_changes_without_links")
 def kills_members_as_strays() -> Cores:
-    """A member that is not a voter yet is killed as a stray task.  The original etcd-mesos did this
-    to members with an empty name."""
+    """Plant a bug: a starting member whose etcd ID is not known yet is killed as a stray task, as
+    the original etcd-mesos did to members with an empty name."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_task_updated"](context)
@@ -266,7 +271,8 @@ def kills_members_as_strays() -> Cores:
     "kills_are_on_record",
 )
 def ignores_a_failed_save() -> Cores:
-    """A failed save is only logged, as in the original etcd-mesos."""
+    """Plant a bug: the scheduler carries on after a failed save, as the original etcd-mesos did,
+    instead of reading the record again."""
 
     def handle(context: Context) -> Context:
         return context.update(store=StoreLink(loaded=True))
@@ -276,7 +282,7 @@ def ignores_a_failed_save() -> Cores:
 
 @planted("nothing_changes_without_links")
 def writes_before_it_has_read() -> Cores:
-    """Every scheduler writes a record before it reads one, as if it were the first."""
+    """Plant a bug: a starting scheduler writes a record without first reading the stored one."""
 
     def save_early(result: Step[Model, Record]) -> Step[Model, Record]:
         loads = any(isinstance(command, LoadRecord) for command in result.commands)
@@ -287,7 +293,8 @@ def writes_before_it_has_read() -> Cores:
 
 @planted("nothing_is_asked_at_the_end")
 def ends_before_it_is_done() -> Cores:
-    """The scheduler exits as soon as it has requested the deletion of the record."""
+    """Plant a bug: the scheduler requests the record's deletion, and exits instead of awaiting
+    it."""
 
     def exit_early(result: Step[Model, Record]) -> Step[Model, Record]:
         deletes = any(isinstance(command, DeleteRecord) for command in result.commands)
@@ -301,14 +308,15 @@ def ends_before_it_is_done() -> Cores:
 
 @planted("it_ends_well", "healthy_is_seen")
 def never_asks_to_be_woken() -> Cores:
-    """The scheduler never sets a timer."""
+    """Plant a bug: the scheduler never sets the timer that its timeouts and retries need."""
 
     return with_step_filter(lambda result: evolve(result, wake_at=None))
 
 
 @planted("it_does_not_spin")
 def wants_to_be_woken_at_once() -> Cores:
-    """The scheduler sets a timer in the past, which causes a busy loop."""
+    """Plant a bug: a degraded cluster's scheduler sets its timer to now, which causes a busy
+    loop."""
 
     def around(step: ClusterStep) -> ClusterStep:
         def spinning_step(model: Model, event: Event, now: float) -> Step[Model, Record]:
@@ -322,7 +330,7 @@ def wants_to_be_woken_at_once() -> Cores:
 
 @planted("it_ends_well")
 def never_subscribes_again() -> Cores:
-    """The scheduler never subscribes again after it loses its subscription."""
+    """Plant a bug: the scheduler never subscribes to Mesos again after it is disconnected."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_disconnected"](context)
@@ -333,7 +341,7 @@ def never_subscribes_again() -> Cores:
 
 @planted("it_ends_well", "no_stray_survives")
 def never_loads_again() -> Cores:
-    """The scheduler does not retry a failed read of the record."""
+    """Plant a bug: the scheduler does not retry a failed read of the record."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_record_unavailable"](context)
@@ -344,7 +352,7 @@ def never_loads_again() -> Cores:
 
 @planted("it_ends_well")
 def reconciles_once() -> Cores:
-    """The scheduler does not retry a reconciliation, although Mesos answers at most once."""
+    """Plant a bug: the scheduler never retries a reconciliation, although the reply may be lost."""
 
     def plan(context: Context) -> Context:
         mesos = context.model.mesos
@@ -357,7 +365,8 @@ def reconciles_once() -> Cores:
 
 @planted("it_ends_well")
 def an_unanswered_launch_is_waited_for() -> Cores:
-    """A bootstrap has no timeout, so the scheduler waits for tasks that were never launched."""
+    """Plant a bug: a bootstrap never times out, so the scheduler waits forever for a lost
+    launch."""
 
     def plan(context: Context) -> Context:
         if context.model.record.members:
@@ -369,8 +378,8 @@ def an_unanswered_launch_is_waited_for() -> Cores:
 
 @planted("it_ends_well")
 def waits_for_the_unreachable() -> Cores:
-    """An abandoned bootstrap finishes only when all its tasks are proven dead (the original
-    etcd-mesos waited forever for lost members)."""
+    """Plant a bug: an abandoned bootstrap waits until all its tasks are proven dead, instead of
+    giving up on unreachable ones (the original etcd-mesos waited forever for lost members)."""
 
     def plan(context: Context) -> Context:
         model = context.model

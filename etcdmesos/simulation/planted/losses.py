@@ -33,8 +33,8 @@ NEVER_SECONDS = 1e9
 
 @planted(WRITES_ORACLE)
 def trusts_an_old_record() -> Cores:
-    """Every task that is not in the record counts as a stray, even if it is newer than the record.
-    After ZooKeeper is restored from a backup, serving members are killed."""
+    """Plant a bug: tasks that are newer than the record are killed as strays instead of spared, so
+    restoring ZooKeeper from a backup kills serving members."""
     real_rule = rule_for(acts.StopTask)
 
     def may_stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
@@ -49,8 +49,8 @@ def trusts_an_old_record() -> Cores:
 
 @planted(WRITES_ORACLE)
 def discards_a_seed_that_serves() -> Cores:
-    """A seed member's timeout runs while no scheduler can observe it.  The member is then discarded
-    with the writes that it has accepted."""
+    """Plant a bug: the first member of a reseeded cluster times out while no scheduler can observe
+    it, and is discarded although it has accepted writes."""
     cores = gate_with(
         {acts.DiscardSeed: lambda *_: Granted()}, reset_stage_timers=lambda context: context
     )
@@ -61,11 +61,12 @@ def discards_a_seed_that_serves() -> Cores:
 
 @planted(WRITES_ORACLE, MAJORITY_ORACLE)
 def forgets_where_the_data_is() -> Cores:
-    """A rebuilt record never learns the members' sandboxes.  After a power cut, an older backup is
-    restored although their data exists."""
+    """Plant a bug: a record that was rebuilt after its loss omits the members' sandboxes, so after
+    a power cut an older backup is restored although their data exists."""
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
+        # Only a rebuilt record has a generation above SKIPPED_GENERATIONS.
         if record.generation <= SKIPPED_GENERATIONS or not any(
             member.sandbox for member in record.members
         ):
@@ -80,13 +81,15 @@ def forgets_where_the_data_is() -> Cores:
 
 @planted(WRITES_ORACLE)
 def overlooks_a_newer_backup() -> Cores:
-    """A reseed compares only the survivors, although a backup is newer than all of them."""
+    """Plant a bug: a reseed uses a survivor's data, although a backup is newer than all
+    survivors."""
     return replacing(gate_with({}), copies, newest_backup=lambda *_, **__: None)
 
 
 @planted(WRITES_ORACLE)
 def cuts_the_log_at_the_commit_index() -> Cores:
-    """A seed gets only the entries that its member has stored as committed."""
+    """Plant a bug: a reseed cuts the survivor's Raft log at its stored commit index, although later
+    entries may have been acknowledged too."""
 
     def truncate_log(context: ExecutorContext) -> ExecutorContext:
         end = handle_log_read(context).model.reseed.log_end
@@ -100,20 +103,20 @@ def cuts_the_log_at_the_commit_index() -> Cores:
 
 @planted(WRITES_ORACLE)
 def trusts_the_tail() -> Cores:
-    """All of a member's log counts as committed, although a later leader may have replaced its
-    tail."""
+    """Plant a bug: a reseed counts all of a member's Raft log as committed, although a later leader
+    may have replaced its tail."""
     return replacing(gate_with({}), seed_choice, shared_revision=lambda revision, *_: revision)
 
 
 @planted(MAJORITY_ORACLE)
 def reseeds_members_that_hang() -> Cores:
-    """A majority that hangs is replaced by a new cluster, although a restart would cure it."""
+    """Plant a bug: a majority that hangs causes a reseed, although a restart would cure it."""
     return replacing(gate_with({}), recovery, _majority_to_restart=lambda _: ())
 
 
 @planted(WRITES_ORACLE)
 def a_reseed_request_accepts_every_loss() -> Cores:
-    """When the operator asks for a reseed, a newer backup is ignored."""
+    """Plant a bug: a reseed that the operator requests skips the check for a newer backup."""
     real_rule = rule_for(acts.ChooseSeed)
 
     def may_choose(model: Model, act: acts.ChooseSeed, now: float) -> Verdict:
@@ -125,8 +128,8 @@ def a_reseed_request_accepts_every_loss() -> Cores:
 
 @planted(WRITES_ORACLE)
 def takes_the_undo_before_the_stop() -> Cores:
-    """The undo of a rollback is only the backup of the running cluster, so it lacks the writes that
-    were acknowledged until the members stopped."""
+    """Plant a bug: the backup for undoing a rollback dates from before the members stop instead of
+    after, so it lacks the last acknowledged writes."""
     return replacing(
         gate_with({}),
         undo,
@@ -136,7 +139,8 @@ def takes_the_undo_before_the_stop() -> Cores:
 
 @planted("lost_writes_stay_recoverable")
 def lost_writes_expire() -> Cores:
-    """A former member is released a day after its return, even if no backup has its writes."""
+    """Plant a bug: a former member's data is deleted a day after its return, instead of being kept
+    until a backup has its writes."""
 
     def may_drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
         expired = act.leftover.returned and model.unix_time(now) >= act.leftover.until
@@ -147,8 +151,7 @@ def lost_writes_expire() -> Cores:
 
 @planted("it_ends_well")
 def keeps_empty_volumes() -> Cores:
-    """No volume is destroyed until a quorum serves, not even an empty one whose space the restore
-    needs."""
+    """Plant a bug: a restore destroys no volume, not even an empty one whose space it needs."""
     real_rule = rule_for(acts.DestroyVolume)
 
     def may_destroy(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
@@ -161,8 +164,8 @@ def keeps_empty_volumes() -> Cores:
 
 @planted("awaited_clusters_are_not_replaced")
 def forgets_what_it_waited_for() -> Cores:
-    """The record omits a pending adoption, so a later scheduler without -adopt bootstraps an empty
-    cluster."""
+    """Plant a bug: the record omits that an existing cluster is to be adopted, so a later scheduler
+    without -adopt bootstraps an empty one instead of waiting."""
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         return (

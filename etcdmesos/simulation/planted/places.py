@@ -24,7 +24,7 @@ from etcdmesos.simulation.planted.registry import (
 
 @planted("members_are_few_and_apart")
 def two_on_one_agent() -> Cores:
-    """Placement ignores -single-instance-per-slave."""
+    """Plant a bug: a bootstrap ignores -single-instance-per-slave."""
 
     def plan(context: Context) -> Context:
         settings = context.model.settings
@@ -38,8 +38,8 @@ def two_on_one_agent() -> Cores:
 
 @planted("members_are_few_and_apart")
 def pending_members_do_not_count() -> Cores:
-    """Placement ignores pending members, so all initial members get the same agent (a known bug of
-    the original etcd-mesos)."""
+    """Plant a bug: placement ignores pending members, so all initial members get the same agent
+    instead of one each (a known bug of the original etcd-mesos)."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
@@ -63,7 +63,7 @@ def pending_members_do_not_count() -> Cores:
 
 @planted("members_are_few_and_apart")
 def one_member_too_many() -> Cores:
-    """The scheduler launches one member more than the cluster size."""
+    """Plant a bug: a bootstrap launches one member more than the cluster size."""
 
     def plan(context: Context) -> Context:
         size = context.model.record.target_size
@@ -75,13 +75,13 @@ def one_member_too_many() -> Cores:
 
 @planted("offers_stand_when_used")
 def ignores_a_rescinded_offer() -> Cores:
-    """A rescinded offer stays in the cache."""
+    """Plant a bug: the scheduler keeps a rescinded offer instead of dropping it."""
     return scheduler_with(actions={"drop_offer": _ignore})
 
 
 @planted("offers_stand_when_used")
 def keeps_offers_of_an_old_subscription() -> Cores:
-    """Offers survive the loss of the subscription."""
+    """Plant a bug: the scheduler keeps its offers after a disconnection, which invalidates them."""
 
     def handle_disconnected(context: Context) -> Context:
         return ACTIONS["handle_disconnected"](context).update(offers=context.model.offers)
@@ -96,7 +96,8 @@ def keeps_offers_of_an_old_subscription() -> Cores:
 
 @planted("it_ends_well")
 def never_revives() -> Cores:
-    """Offers are suppressed after the initial launch, and never revived."""
+    """Plant a bug: the scheduler suppresses offers, and sends no REVIVE when it needs them
+    again."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_offers"](context)
@@ -112,8 +113,8 @@ def never_revives() -> Cores:
 
 @planted("it_ends_well")
 def refuses_offers_for_ever() -> Cores:
-    """A declined offer is filtered for a week.  The original etcd-mesos also refused offers that it
-    needed."""
+    """Plant a bug: declined offers are filtered for a week and never revived, so the scheduler
+    misses offers that it needs, as the original etcd-mesos did."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_offers"](context)
@@ -129,7 +130,7 @@ def refuses_offers_for_ever() -> Cores:
 
 @planted("members_are_where_they_may_be")
 def constraints_are_for_gangs() -> Cores:
-    """Constraints apply only to the bootstrap, so a replacement goes to any agent with room."""
+    """Plant a bug: placement constraints apply only to initial members, not to replacements."""
 
     def plan(context: Context) -> Context:
         settings = context.model.settings
@@ -143,7 +144,8 @@ def constraints_are_for_gangs() -> Cores:
 
 @planted("members_are_where_they_may_be")
 def zone_of_the_wrong_offer() -> Cores:
-    """An agent's details are recorded from the first available offer instead of its own."""
+    """Plant a bug: each member is saved with the first offer's region and zone instead of its
+    own."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
@@ -168,8 +170,8 @@ def _ignore(context: Context) -> Context:
 
 @planted("machines_are_left_in_time")
 def what_is_rescinded_is_called_off() -> Cores:
-    """The scheduler cancels a replacement when Mesos rescinds the inverse offer.  The schedule was
-    only posted again, so the machine still goes down."""
+    """Plant a bug: a rescinded inverse offer cancels a member's replacement, although the
+    maintenance schedule was only posted again and the machine still goes down."""
 
     def plan(context: Context) -> Context:
         rescinded = isinstance(context.event, InverseOfferRescinded)
@@ -184,8 +186,8 @@ def what_is_rescinded_is_called_off() -> Cores:
 
 @planted("machines_are_left_in_time")
 def leaves_only_when_asked() -> Cores:
-    """The scheduler moves a member only after an inverse offer.  Mesos sends none for a deactivated
-    agent, so the member goes down with its machine."""
+    """Plant a bug: the scheduler reacts only to inverse offers, not to the maintenance schedule, so
+    a member on a deactivated agent (which gets none) goes down with its machine."""
 
     def plan(context: Context) -> Context:
         view = context.model.maintenance
@@ -202,7 +204,7 @@ def leaves_only_when_asked() -> Cores:
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
 def removes_before_another_one_serves() -> Cores:
-    """A healthy member is removed before its replacement serves, as if it were dead."""
+    """Plant a bug: a healthy member is removed before its replacement serves, instead of after."""
 
     def plan(context: Context) -> Context:
         record = context.model.record
@@ -217,7 +219,8 @@ def removes_before_another_one_serves() -> Cores:
 
 @planted("members_are_spared")
 def restarts_whoever_is_to() -> Cores:
-    """A member is restarted at once, whether or not the others are healthy."""
+    """Plant a bug: a planned restart kills the member without waiting for the others to be
+    healthy."""
 
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_membership"](context)
@@ -237,13 +240,15 @@ def restarts_whoever_is_to() -> Cores:
 
 @planted("the_drained_serve_on")
 def ends_when_its_agent_is_drained() -> Cores:
-    """The executor obeys every KILL, even one from a draining agent."""
+    """Plant a bug: the executor obeys a draining agent's KILL, instead of serving until
+    replaced."""
     return executor_with(conditions={"agent_drained": lambda _: False})
 
 
 @planted("drains_are_heard")
 def does_not_hear_of_a_drain() -> Cores:
-    """The scheduler ignores the drain notice in an executor's status update."""
+    """Plant a bug: the scheduler does not replace a member that reports that its agent is
+    draining."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_task_updated"](context)
@@ -257,14 +262,14 @@ def does_not_hear_of_a_drain() -> Cores:
 
 @planted("the_way_back_leads_back")
 def launches_by_the_flags_on_the_way_back() -> Cores:
-    """Members that exit while a rollout is being undone restart with the settings from the
-    flags."""
+    """Plant a bug: while a rollout is being undone, members restart with the unwanted new settings
+    from the flags instead of the previous ones."""
     return _launch_with_flag_settings(lambda rollout: not rollout.stopped)
 
 
 @planted("the_way_back_leads_back")
 def gives_the_next_one_what_was_given_up() -> Cores:
-    """Members that exit after a rollout was undone restart with that rollout's settings."""
+    """Plant a bug: after a rollout was undone, members restart with its rejected settings."""
     return _launch_with_flag_settings(lambda rollout: bool(rollout.stopped))
 
 
@@ -291,7 +296,7 @@ def _launch_with_flag_settings(when: Callable[[Rollout], bool]) -> Cores:
 
 @planted("the_way_back_has_an_end")
 def takes_an_undone_rollout_for_a_stopped_one() -> Cores:
-    """Undoing a rollout only stops it, so the changed members keep the new settings."""
+    """Plant a bug: undoing a rollout only stops it, instead of reverting the changed members."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_rollout"](context)

@@ -13,7 +13,8 @@ from etcdmesos.simulation.planted.registry import planted
 
 @planted("a_proxy_serves_only_its_cluster")
 def checks_only_the_cluster_name() -> Cores:
-    """The proxy trusts another framework's scheduler that has taken its scheduler's address."""
+    """Plant a bug: the proxy skips the framework check, so it trusts another framework's scheduler
+    that has taken its own scheduler's address."""
 
     class Buggy(Finder):
         def _check_framework(self, *_: Any, **__: Any) -> None:
@@ -24,7 +25,8 @@ def checks_only_the_cluster_name() -> Cores:
 
 @planted("a_proxy_serves_when_its_cluster_does")
 def believes_a_scheduler_without_a_record() -> Cores:
-    """A new proxy serves no client while the scheduler waits for -rebuild-record."""
+    """Plant a bug: a new proxy trusts a scheduler that has lost its record and waits for
+    -rebuild-record, so it serves no client although the members run."""
 
     class Buggy(Finder):
         def _believes(self, *_: Any, **__: Any) -> bool:
@@ -35,7 +37,8 @@ def believes_a_scheduler_without_a_record() -> Cores:
 
 @planted("a_proxy_serves_when_its_cluster_does")
 def follows_only_the_scheduler() -> Cores:
-    """A proxy that cannot reach the admin port waits for its first cluster forever."""
+    """Plant a bug: a proxy that cannot reach the scheduler sticks to the first cluster that it
+    found, instead of following a reseed or restore."""
 
     class Buggy(Finder):
         def _infer_current_cluster(self, *args: Any, **kwargs: Any) -> None:

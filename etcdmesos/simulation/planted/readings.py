@@ -45,7 +45,7 @@ def _treat_as_failed(*states: TaskState) -> Callable[[ClusterStep], ClusterStep]
     "acknowledges_what_it_took_in",
 )
 def unreachable_is_dead() -> Cores:
-    """TASK_UNREACHABLE is treated as a terminal state, a costly mistake in Mesos frameworks."""
+    """Plant a bug: TASK_UNREACHABLE counts as terminal, although the task may still be running."""
     return scheduler_with(around=_treat_as_failed(TaskState.UNREACHABLE))
 
 
@@ -55,14 +55,14 @@ def unreachable_is_dead() -> Cores:
     "acknowledges_what_it_took_in",
 )
 def unknown_is_dead() -> Cores:
-    """TASK_UNKNOWN from a reconciliation is treated as a terminal state."""
+    """Plant a bug: TASK_UNKNOWN counts as terminal, although the task may still be running."""
     return scheduler_with(around=_treat_as_failed(TaskState.UNKNOWN))
 
 
 @planted("reseeds_only_when_quorum_is_gone", "serving_is_seen", "the_headline_is_true")
 def a_refusal_is_silence() -> Cores:
-    """The scheduler and the executors treat a rejected status request as no response.  They
-    repeatedly take down a cluster that has authentication enabled."""
+    """Plant a bug: etcd's "access denied" counts as no response instead of a sign of life, so the
+    scheduler and the executors repeatedly take down a cluster with authentication."""
 
     def denial_as_silence(event: Event) -> Event:
         if isinstance(event, e.CommandFailed) and is_access_denied(event.reason):
@@ -81,7 +81,7 @@ def a_refusal_is_silence() -> Cores:
 
 @planted("acknowledges_what_it_took_in")
 def acknowledges_before_taking_in() -> Cores:
-    """A recovering scheduler acknowledges updates before it processes them."""
+    """Plant a bug: a recovering scheduler acknowledges status updates without processing them."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -95,7 +95,7 @@ def acknowledges_before_taking_in() -> Cores:
 
 @planted("acknowledges_what_it_took_in")
 def never_acknowledges_an_end() -> Cores:
-    """The scheduler never acknowledges a terminal status update."""
+    """Plant a bug: the scheduler never acknowledges a terminal status update."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -115,8 +115,8 @@ def never_acknowledges_an_end() -> Cores:
 
 @planted("strays_are_ended", "no_stray_survives")
 def never_kills_strays() -> Cores:
-    """Only the tasks of members are killed, so stray executors run forever, as in the original
-    etcd-mesos."""
+    """Plant a bug: tasks that belong to no member run forever instead of being killed, as in the
+    original etcd-mesos."""
 
     def plan(context: Context) -> Context:
         tasks = context.model.tasks
@@ -130,13 +130,14 @@ def never_kills_strays() -> Cores:
 
 @planted("former_members_are_stopped")
 def leftovers_keep_serving() -> Cores:
-    """A former member that returns after a reseed is kept, but its etcd is not stopped."""
+    """Plant a bug: a former member that returns after a reseed keeps serving instead of
+    stopping."""
     return scheduler_with(actions={"hold_leftovers": lambda context: context})
 
 
 @planted("strays_are_ended", "no_stray_survives", "it_ends_well")
 def asks_once_to_end() -> Cores:
-    """The scheduler sends one KILL, and no SHUTDOWN if the KILL is lost or ignored."""
+    """Plant a bug: the scheduler sends one KILL, and no SHUTDOWN if the KILL is lost or ignored."""
 
     def plan(context: Context) -> Context:
         never_retried = {
@@ -150,7 +151,7 @@ def asks_once_to_end() -> Cores:
 
 @planted("healthy_is_seen")
 def a_quorum_is_healthy() -> Cores:
-    """The cluster is reported healthy as soon as a quorum serves, even if members are missing."""
+    """Plant a bug: the cluster counts as healthy when a quorum serves, instead of all members."""
 
     def quorum_serves(context: Context) -> bool:
         return assess(context.model, context.now).serving
@@ -165,7 +166,7 @@ def a_quorum_is_healthy() -> Cores:
 
 @planted("healthy_is_seen", "serving_is_seen")
 def a_leader_is_progress() -> Cores:
-    """The scheduler assumes that Raft makes progress whenever a member reports a leader."""
+    """Plant a bug: a reported leader counts as proof of Raft progress, instead of a test write."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -184,7 +185,8 @@ def a_leader_is_progress() -> Cores:
 
 @planted("serving_is_seen", "healthy_is_seen")
 def one_answers_for_all() -> Cores:
-    """One endpoint's health counts for all members, as in the original etcd-mesos."""
+    """Plant a bug: one member's good probe counts for all members, as in the original
+    etcd-mesos."""
 
     def handle(context: Context) -> Context:
         event = context.event
@@ -201,7 +203,7 @@ def one_answers_for_all() -> Cores:
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well", "the_headline_is_true")
 def health_never_ages() -> Cores:
-    """A member's last successful probe never expires, so failed probes have no effect."""
+    """Plant a bug: a member's last good probe never expires, so failed probes have no effect."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_command_result"](context)
@@ -219,7 +221,8 @@ def health_never_ages() -> Cores:
 
 @planted("it_ends_well", "the_headline_is_true")
 def a_failed_probe_is_the_last() -> Cores:
-    """A member is never probed again after one failed probe."""
+    """Plant a bug: after a failed probe the scheduler stops probing the member instead of
+    retrying."""
 
     def plan(context: Context) -> Context:
         failing = {
@@ -239,8 +242,8 @@ def a_failed_probe_is_the_last() -> Cores:
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well")
 def only_a_refusal_is_silence() -> Cores:
-    """A probe fails only if the connection is refused or reset, so a machine that stops responding
-    is not noticed."""
+    """Plant a bug: a probe whose connection times out repeats the last result instead of failing,
+    so a machine that stops responding is not noticed."""
 
     def around(step: ClusterStep) -> ClusterStep:
         def misread(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
@@ -260,20 +263,22 @@ class _AnonymousStatusClient(EtcdClient):
     """Asks for a member's status without its user, and without a certificate that peers accept."""
 
     def status(self, url: str, done: Done[MemberHealth]) -> None:
+        """Request the status without credentials, which is this class's deliberate bug."""
         anonymous = EtcdClient(self.network, self.source, self.timeout, certificate=False)
         anonymous.status(url, done)
 
 
 @planted("it_ends_well", "healthy_is_seen", "serving_is_seen")
 def asks_as_nobody_how_members_are() -> Cores:
-    """Probes carry no credentials.  Status requires a user and the peer URL requires a certificate,
-    so with authentication and TLS no member is ever seen serving."""
+    """Plant a bug: probes omit the user that Status requires and the certificate that the peer URL
+    requires, so with authentication and TLS no member is ever seen serving."""
     return evolve(real_cores(), etcd_client=_AnonymousStatusClient)
 
 
 @planted("it_ends_well")
 def certifies_the_healthy_alone() -> Cores:
-    """Certificates are signed only while the cluster is healthy, so a replacement waits forever."""
+    """Plant a bug: a degraded cluster gets no certificates signed, so a replacement waits
+    forever."""
 
     def handle(context: Context) -> Context:
         if context.model.phase not in ("bootstrapping", "healthy"):

@@ -12,19 +12,22 @@ from etcdmesos.simulation.planted.registry import gate_with, planted, replacing
 
 @planted("it_ends_well")
 def rebuilds_only_with_a_quorum() -> Cores:
-    """A rebuild waits for a quorum, although nothing restarts the members without a record."""
+    """Plant a bug: rebuilding a lost record waits for a quorum, although nothing restarts the
+    members without a record."""
     return replacing(gate_with({}), plan, _no_quorum_confirms=lambda *_: False)
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
 def bootstraps_beside_its_volumes() -> Cores:
-    """Only tasks show that a cluster existed, so an empty one starts beside its intact volumes."""
+    """Plant a bug: a scheduler without a record looks only for an earlier cluster's tasks, not its
+    volumes, so an empty cluster starts beside intact data."""
     return replacing(gate_with({}), new_cluster, frameworks_with_volumes=lambda _: ())
 
 
 @planted("acknowledged_writes_are_kept")
 def forgets_the_backups_with_the_record() -> Cores:
-    """A reseed compares only backups of the record's generation, which a rebuild has raised."""
+    """Plant a bug: a reseed considers only backups of the record's current generation, so it misses
+    those from before a lost record was rebuilt."""
     real_current_backups = copies.current_backups
 
     def same_generation_only(model: Model) -> tuple[Manifest, ...]:

@@ -111,17 +111,17 @@ def with_membership_planner(plan: Action) -> Cores:
 
 
 def rule_for(act: type[Act]) -> Rule:
-    """Return the gate's real rule for `act`."""
+    """Return the real safety rule that decides whether the scheduler may perform `act`."""
     return gate._RULES[act]
 
 
 def gate_with(rules: Mapping[type[Act], Rule], **actions: Action) -> Cores:
-    """Return the real controllers, with these gate rules and scheduler actions replaced."""
+    """Return the real controllers, with these safety rules and scheduler actions replaced."""
     return replacing(scheduler_with(actions), gate, _RULES={**gate._RULES, **rules})
 
 
 def replacing(cores: Cores, module: ModuleType, **names: object) -> Cores:
-    """Return `cores` with these names of `module` replaced during each step of the scheduler.
+    """Return the controllers `cores`, with `names` patched in `module` during scheduler steps.
 
     A function that `module` defines is also replaced wherever `cluster/` has imported it, so moving
     a caller does not disable the bug.  Any other name is replaced only in `module`.

@@ -47,7 +47,7 @@ LONG_AGO = -1e6
 
 @planted("only_the_failed_are_removed", "removals_leave_a_quorum")
 def takes_a_failed_probe_for_death() -> Cores:
-    """A member is replaced after one failed probe, so a brief network fault costs a voter."""
+    """Plant a bug: a member is replaced after one failed probe instead of after -member-timeout."""
 
     def plan(context: Context) -> Context:
         views = {
@@ -60,6 +60,7 @@ def takes_a_failed_probe_for_death() -> Cores:
         result = ACTIONS["plan_membership"](
             context.update(member_views=views, disconnected_since=disconnected)
         )
+        # Undo the falsified times, except in views that the planner has changed.
         return result.update(
             member_views={
                 name: context.model.member_views.get(name, view)
@@ -74,14 +75,14 @@ def takes_a_failed_probe_for_death() -> Cores:
 
 @planted("only_the_failed_are_removed", "the_serving_stay")
 def unreachable_is_replaced_at_once() -> Cores:
-    """TASK_UNREACHABLE counts as dead at once, without -member-timeout."""
+    """Plant a bug: TASK_UNREACHABLE removes a voter at once, instead of after -member-timeout."""
     return with_membership_planner(_plan_removing_unreachable(after=0.0))
 
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
 def out_of_sight_is_out_of_the_cluster() -> Cores:
-    """A member that Mesos cannot reach for -member-timeout is replaced even if it is serving.  A
-    master restart then removes most members."""
+    """Plant a bug: a member that Mesos cannot reach for -member-timeout is replaced even if its
+    etcd is serving, so a master restart removes most members."""
     return with_membership_planner(_plan_removing_unreachable(after=None))
 
 
@@ -124,7 +125,7 @@ def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Conte
 
 @planted("removals_leave_a_quorum", "only_the_failed_are_removed")
 def removes_without_counting_the_rest() -> Cores:
-    """A member that is unreachable for long enough is removed, even if no quorum remains."""
+    """Plant a bug: an unreachable voter is removed without checking that a quorum remains."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -164,8 +165,8 @@ def _request_removal(context: Context, member: Member, serving: tuple[str, ...])
 
 @planted("removals_leave_a_quorum", "only_the_failed_are_removed")
 def removes_the_live_with_the_dead() -> Cores:
-    """The dead member's index in the sorted list is applied to another list, so a healthy voter is
-    removed."""
+    """Plant a bug: a removal names the wrong member, so a healthy voter goes instead of a dead
+    one."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)
@@ -196,7 +197,8 @@ def removes_the_live_with_the_dead() -> Cores:
 
 @planted("it_ends_well", "removals_leave_a_quorum")
 def counts_the_quorum_from_the_target_size() -> Cores:
-    """The quorum is calculated from -cluster-size instead of the current membership."""
+    """Plant a bug: the quorum is calculated from -cluster-size instead of the current
+    membership."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)
@@ -218,7 +220,7 @@ def counts_the_quorum_from_the_target_size() -> Cores:
 
 @planted("the_dead_leave_first")
 def adds_before_the_dead_are_removed() -> Cores:
-    """Of two dead voters one is removed, and its replacement is added while the other is listed."""
+    """Plant a bug: a replacement is added while a dead voter is listed, which should go first."""
     return _with_additions_ignoring(
         lambda context: [] if learner(context.model.record) is not None else _dead_voters(context)
     )
@@ -226,7 +228,7 @@ def adds_before_the_dead_are_removed() -> Cores:
 
 @planted("one_change_at_a_time")
 def adds_beside_a_learner() -> Cores:
-    """Two members are missing, so the second one is added while the first has yet to catch up."""
+    """Plant a bug: a second learner is added, instead of waiting for the first one's promotion."""
 
     def joining(context: Context) -> list[Member]:
         member = learner(context.model.record)
@@ -260,6 +262,7 @@ def _with_additions_ignoring(overlooked: Callable[[Context], Collection[Member]]
                 record=_record_without(context, members), membership=filtered, offers=offers
             )
         ).update(offers=model.offers)
+        # Hiding the members caused no addition, so discard that plan.
         if not any(isinstance(command, AddLearner) for command in result.commands):
             return (
                 ACTIONS["plan_membership"](context) if context.now >= view.next_list_at else context
@@ -294,7 +297,8 @@ def _record_without(context: Context, members: Collection[Member]) -> Record:
 
 @planted("the_unstarted_come_first")
 def removes_beside_the_unstarted() -> Cores:
-    """A dead voter is removed at once, even while a learner has not started."""
+    """Plant a bug: a dead voter is removed at once, instead of after a pending learner has
+    started."""
 
     def plan(context: Context) -> Context:
         joining = learner(context.model.record)
@@ -315,7 +319,8 @@ def removes_beside_the_unstarted() -> Cores:
 
 @planted("the_last_outsider_stays")
 def takes_the_last_outsider_unasked() -> Cores:
-    """An adoption removes the last external member without the operator's confirmation."""
+    """Plant a bug: while adopting an existing cluster, the scheduler removes the last member
+    outside Mesos without waiting for the operator's confirmation."""
 
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_move"](context)
@@ -332,7 +337,8 @@ def takes_the_last_outsider_unasked() -> Cores:
 
 @planted("nothing_is_left")
 def reservations_stay() -> Cores:
-    """Volumes are destroyed, but their CPUs and memory stay reserved."""
+    """Plant a bug: volumes are destroyed, but the CPUs and memory reserved with them are not
+    freed."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_volumes"](context)
@@ -347,7 +353,7 @@ def reservations_stay() -> Cores:
 
 @planted("volumes_of_members_stay")
 def volumes_end_with_their_tasks() -> Cores:
-    """The volume of a member that has exited is destroyed as soon as it is offered."""
+    """Plant a bug: an exited member's volume is destroyed instead of being kept for its restart."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -361,7 +367,7 @@ def volumes_end_with_their_tasks() -> Cores:
 
 @planted("members_have_their_own_volumes")
 def takes_the_volume_that_is_there() -> Cores:
-    """A new member reuses the volume of a former member."""
+    """Plant a bug: a new member reuses a former member's volume instead of creating its own."""
 
     def plan(context: Context) -> Context:
         offers = context.model.offers
@@ -386,5 +392,6 @@ def _with_offered_volume(launch: Launch, offers: Mapping[str, HeldOffer]) -> Lau
 
 
 def _with_volume(volume: Resource, task: Task) -> Task:
+    """Return `task` changed to use the existing `volume` instead of creating one."""
     resources = tuple(volume if volume_id(resource) else resource for resource in task.resources)
     return evolve(task, resources=resources, create=())

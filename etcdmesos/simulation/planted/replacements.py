@@ -40,14 +40,14 @@ SERVING_PHASES = ("healthy", "degraded", "reconfiguring")
 
 @planted("it_ends_well")
 def leaves_data_where_it_is() -> Cores:
-    """The cluster is declared lost when all members have exited, although their data is still on
-    the agents."""
+    """Plant a bug: exited members are not restarted with the data on their agents, so the cluster
+    is declared lost once all have exited."""
     return scheduler_with(actions={"plan_restarts": lambda context: context})
 
 
 @planted("learners_have_caught_up")
 def promotes_at_once() -> Cores:
-    """A learner is promoted as soon as it is launched, before it has caught up."""
+    """Plant a bug: a learner is promoted when it is launched, instead of when it has caught up."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -82,8 +82,8 @@ def promotes_at_once() -> Cores:
 
 @planted("changes_follow_a_reading")
 def asks_again_without_looking() -> Cores:
-    """An unanswered addition is retried without reading the member list, which leaves two unstarted
-    entries."""
+    """Plant a bug: an unanswered MemberAdd is retried without first reading the member list, which
+    leaves two unstarted entries."""
 
     def handle(context: Context) -> Context:
         result = ACTIONS["handle_command_result"](context)
@@ -98,7 +98,8 @@ def asks_again_without_looking() -> Cores:
 
 @planted("it_ends_well")
 def ignores_ghosts() -> Cores:
-    """The scheduler ignores unstarted entries in the member list."""
+    """Plant a bug: unknown, unstarted entries stay in etcd's member list instead of being
+    removed."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)
@@ -113,7 +114,8 @@ def ignores_ghosts() -> Cores:
 
 @planted("it_ends_well", "strays_are_ended", "no_stray_survives")
 def never_gives_a_learner_up() -> Cores:
-    """The scheduler waits forever for a learner that died while joining."""
+    """Plant a bug: a learner that died while joining is awaited forever instead of being
+    removed."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)
@@ -132,7 +134,8 @@ def never_gives_a_learner_up() -> Cores:
 
 @planted("strays_are_ended", "no_stray_survives")
 def forgets_the_task_of_the_removed() -> Cores:
-    """When an agent returns with the task of a replaced member, the scheduler does not kill it."""
+    """Plant a bug: a replaced member's task that returns with its agent is forgotten, not
+    killed."""
 
     def wrap_action(action: str) -> Callable[[Context], Context]:
         def forget(context: Context) -> Context:
@@ -148,7 +151,7 @@ def forgets_the_task_of_the_removed() -> Cores:
 
 @planted("the_removed_stay_out")
 def lets_the_returned_in_again() -> Cores:
-    """A removed member is accepted again if its task returns and looks healthy."""
+    """Plant a bug: a removed member whose task returns is saved as a voter again, not killed."""
 
     def around(step: ClusterStep) -> ClusterStep:
         removed: dict[str, Member] = {}
@@ -190,7 +193,8 @@ def _with_member_readmitted(
 
 @planted("learners_start_when_listed")
 def launches_before_it_is_listed() -> Cores:
-    """A learner's task is launched before etcd has confirmed the addition."""
+    """Plant a bug: a learner's task is launched without waiting for etcd to confirm the
+    MemberAdd."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)
@@ -221,7 +225,7 @@ def launches_before_it_is_listed() -> Cores:
 
 @planted("names_are_used_once", "the_removed_stay_out", "data_belongs_to_one_member")
 def reuses_the_name_of_the_removed() -> Cores:
-    """The replacement takes the place and the name of the one it replaces."""
+    """Plant a bug: a replacement gets a removed member's name instead of a new one."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_membership"](context)
@@ -253,7 +257,8 @@ def reuses_the_name_of_the_removed() -> Cores:
 
 @planted("changes_are_on_record")
 def asks_before_it_is_on_record() -> Cores:
-    """A membership change is requested before it is saved, as in the original etcd-mesos."""
+    """Plant a bug: a membership change is sent to etcd before it is saved instead of after, as in
+    the original etcd-mesos."""
 
     def drop_save(result: CoreStep[Model, Record]) -> CoreStep[Model, Record]:
         changes = AddLearner | PromoteLearner | RemoveMember
@@ -265,7 +270,7 @@ def asks_before_it_is_on_record() -> Cores:
 
 @planted("members_are_spared", "kills_are_on_record")
 def kills_who_lost_the_quorum() -> Cores:
-    """The scheduler kills the task of any member that has no leader."""
+    """Plant a bug: a voter without a leader is killed, although it is needed to regain quorum."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_kills"](context)
@@ -283,7 +288,8 @@ def kills_who_lost_the_quorum() -> Cores:
 
 @planted("launches_are_on_record", "offers_stand_when_used")
 def accepts_twice() -> Cores:
-    """An ACCEPT that the master refused is sent again, with other offers and the same task id."""
+    """Plant a bug: a launch that the master refused is retried with its old task ID, not a new
+    one."""
 
     def around(step: ClusterStep) -> ClusterStep:
         launch_by_task: dict[str, Launch] = {}
@@ -330,7 +336,8 @@ def _with_repeated_launch(
 
 @planted("one_change_is_under_way", "changes_follow_a_reading", "changes_are_on_record")
 def does_not_wait_for_the_outcome() -> Cores:
-    """The scheduler acts on the old member list while its last request is still in progress."""
+    """Plant a bug: the scheduler acts on the old member list, instead of waiting for the result of
+    its last membership request."""
 
     def plan(context: Context) -> Context:
         model = context.model

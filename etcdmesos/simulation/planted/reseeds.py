@@ -37,7 +37,8 @@ RESEED_ACTIONS = ("watch_quorum", "plan_reseed")
 
 @planted("reseeds_wait_for_data")
 def reseeds_though_data_may_return() -> Cores:
-    """The scheduler reseeds as soon as a majority has exited, although their data may return."""
+    """Plant a bug: the scheduler reseeds as soon as a majority has exited, instead of waiting for
+    those members to restart with their data."""
 
     def watch(context: Context) -> Context:
         real = context.model.record
@@ -87,6 +88,7 @@ def _with_false_record(falsify: FieldOverrides) -> Cores:
             overrides = dict(falsify(context.model, context.now))
             false_record = evolve(real, **overrides)
             result = ACTIONS[name](context.update(record=false_record))
+            # Undo the overrides, unless the action has changed them or begun a new generation.
             if result.model.record is false_record:
                 return result.update(record=real)
             if result.model.record.generation != real.generation:
@@ -123,7 +125,7 @@ def _stage(context: Context) -> ReseedStage | None:
 
 @planted("reseeds_only_when_quorum_is_gone", "reseeds_wait_for_data")
 def does_not_wait_for_the_time_out() -> Cores:
-    """The scheduler reseeds as soon as quorum is lost, whether or not that is proven safe."""
+    """Plant a bug: the scheduler reseeds as soon as quorum is lost, ignoring -reseed-timeout."""
     return _with_false_model(
         lambda model, _: {"settings": evolve(model.settings, reseed_timeout=0.0)}
     )
@@ -131,7 +133,7 @@ def does_not_wait_for_the_time_out() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def reseeds_unasked() -> Cores:
-    """The scheduler ignores -auto-reseed=false."""
+    """Plant a bug: the scheduler reseeds by itself despite -auto-reseed=false."""
     return replacing(
         scheduler_with(),
         recovery,
@@ -141,7 +143,7 @@ def reseeds_unasked() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def the_clock_survives_progress() -> Cores:
-    """The reseed timeout is not reset when quorum returns."""
+    """Plant a bug: the reseed timeout keeps running when quorum returns, instead of being reset."""
 
     def watch(context: Context) -> Context:
         old_watch = context.model.quorum_watch
@@ -157,7 +159,8 @@ def the_clock_survives_progress() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def the_clock_survives_a_reconnection() -> Cores:
-    """The reseed timeout keeps running while the scheduler has no master or no record."""
+    """Plant a bug: the reseed timeout is not reset while the scheduler has no master or no
+    record."""
 
     def keep_timer(context: Context) -> Context:
         watch = context.model.quorum_watch
@@ -168,8 +171,8 @@ def the_clock_survives_a_reconnection() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def the_clock_runs_while_nobody_is_in_reach() -> Cores:
-    """The reseed timeout runs while all members are unreachable.  The first member to return
-    becomes the seed at once, although the others may follow shortly."""
+    """Plant a bug: the reseed timeout runs while all members are unreachable, so the cluster is
+    reseeded from the first one to return instead of waiting for the others."""
 
     def watch(context: Context) -> Context:
         result = ACTIONS["watch_quorum"](context)
@@ -183,8 +186,8 @@ def the_clock_runs_while_nobody_is_in_reach() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def takes_failed_probes_for_a_lost_quorum() -> Cores:
-    """The scheduler trusts its failed probes over the executors' reports.  If only the scheduler is
-    cut off, it reseeds a healthy cluster, as the original etcd-mesos did."""
+    """Plant a bug: the scheduler trusts its failed probes over the executors' reports, so when it
+    is cut off it reseeds a healthy cluster, as the original etcd-mesos did."""
 
     def falsify(model: Model, _: float) -> Mapping[str, Any]:
         tasks = dict(model.tasks)
@@ -201,7 +204,8 @@ def takes_failed_probes_for_a_lost_quorum() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def holds_though_a_survivor_knows_a_leader() -> Cores:
-    """A reseed continues even if a survivor reports a leader."""
+    """Plant a bug: a reseed continues instead of being cancelled when a survivor reports a
+    leader."""
 
     def falsify(model: Model, _: float) -> Mapping[str, Any]:
         reseed = model.record.reseed
@@ -221,7 +225,8 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
 
 @planted("others_are_dead_or_held", "the_proven_serve_alone", "reseeds_only_when_quorum_is_gone")
 def counts_the_unreachable_as_dead() -> Cores:
-    """A reseed assumes that an unreachable member cannot be serving."""
+    """Plant a bug: a reseed counts an unreachable member as dead, although it may still be
+    serving."""
 
     def falsify(model: Model, _: float) -> Mapping[str, Any]:
         tasks = {
@@ -237,19 +242,21 @@ def counts_the_unreachable_as_dead() -> Cores:
 
 @planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def forgets_the_change_in_flight() -> Cores:
-    """Only the recorded voters count, although a removal in progress may have shrunk the quorum."""
+    """Plant a bug: a reseed ignores a pending membership change, which may have shrunk the
+    quorum."""
     return _with_false_record(lambda _model, _now: {"change": None})
 
 
 @planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def forgets_voters_added_by_hand() -> Cores:
-    """The quorum calculation ignores voters that were added by hand."""
+    """Plant a bug: a reseed ignores voters that were added by hand, although they may be
+    serving."""
     return _with_false_record(lambda _model, _now: {"foreign_voters": ()})
 
 
 @planted("nothing_is_seeded_beside_outsiders")
 def forgets_voters_outside() -> Cores:
-    """The quorum calculation ignores external members."""
+    """Plant a bug: a reseed ignores voters that run outside Mesos, although they may be serving."""
 
     def falsify(model: Model, _: float) -> Mapping[str, Any]:
         return {
@@ -264,7 +271,8 @@ def forgets_voters_outside() -> Cores:
 
 @planted("orders_are_on_record")
 def holds_while_it_measures() -> Cores:
-    """Survivors are stopped before the hold is saved in the record."""
+    """Plant a bug: a reseed stops the survivors' etcd (`Hold`) while it should only take their
+    snapshots, before the decision to stop them is saved."""
 
     def change(before: Context, result: Context) -> Context:
         if (
@@ -290,7 +298,8 @@ def holds_while_it_measures() -> Cores:
 
 @planted("orders_are_on_record")
 def two_seeds() -> Cores:
-    """Every held survivor gets the seed command."""
+    """Plant a bug: a reseed tells every survivor to start the new cluster, not just the chosen
+    one."""
 
     def change(before: Context, result: Context) -> Context:
         reseed = before.model.record.reseed
@@ -316,7 +325,8 @@ def two_seeds() -> Cores:
 
 @planted("orders_are_on_record")
 def releases_others_before_the_seed_serves() -> Cores:
-    """The other survivors are released as soon as the seed command is sent."""
+    """Plant a bug: a reseed lets the other survivors restart etcd while the chosen one starts the
+    new cluster, instead of keeping them stopped."""
 
     def change(before: Context, result: Context) -> Context:
         reseed = before.model.record.reseed
@@ -349,7 +359,7 @@ def releases_others_before_the_seed_serves() -> Cores:
 
 @planted("the_best_is_the_seed", "losses_are_admitted")
 def takes_the_first_survivor() -> Cores:
-    """The first survivor becomes the seed member, without a comparison of the survivors' logs."""
+    """Plant a bug: a reseed uses the first survivor instead of the one with the newest Raft log."""
 
     def falsify(model: Model, _: float) -> Mapping[str, Any]:
         reports = {
@@ -370,13 +380,15 @@ def takes_the_first_survivor() -> Cores:
 
 @planted("attempts_have_their_own_generations")
 def reuses_the_generation() -> Cores:
-    """The next seed after a failed one is tried in the same generation."""
+    """Plant a bug: after a failed reseed attempt, the next one reuses its generation number instead
+    of taking a new one."""
     return _with_false_record(lambda model, _: {"attempted_generation": model.record.generation})
 
 
 @planted("announced_when_verified")
 def announces_before_it_is_verified() -> Cores:
-    """A seed member is announced as soon as it responds, before it has committed anything."""
+    """Plant a bug: a reseeded cluster is announced to clients as soon as it responds, instead of
+    after it has committed a test write."""
 
     def falsify(model: Model, now: float) -> Mapping[str, Any]:
         reseed = model.record.reseed
@@ -391,7 +403,7 @@ def announces_before_it_is_verified() -> Cores:
 
 @planted("reseeds_are_told")
 def does_not_tell_of_it() -> Cores:
-    """The record omits a successful reseed and the writes that may be missing."""
+    """Plant a bug: a reseed and its possibly lost writes are left out of the record's history."""
 
     def change(before: Context, result: Context) -> Context:
         history = before.model.record.reseeds
@@ -421,7 +433,7 @@ def _with_executor_command_filter(change: Callable[[ExecutorModel, Command], Com
 
 @planted("only_copies_are_forced")
 def measures_the_data_itself() -> Cores:
-    """--force-new-cluster is run on the member's own data instead of a copy."""
+    """Plant a bug: --force-new-cluster is run on the member's own data instead of a copy."""
 
     def change(_: ExecutorModel, command: Command) -> Command:
         if isinstance(command, RunCopy):
@@ -433,7 +445,8 @@ def measures_the_data_itself() -> Cores:
 
 @planted("only_copies_are_forced")
 def seeds_with_force() -> Cores:
-    """The seed member starts with --force-new-cluster, as in the original etcd-mesos."""
+    """Plant a bug: a reseeded member starts with --force-new-cluster, as in the original
+    etcd-mesos, although that flag is safe only on a temporary copy of the data."""
 
     def change(model: ExecutorModel, command: Command) -> Command:
         if isinstance(command, StartEtcd) and model.record.seeded:
@@ -445,7 +458,7 @@ def seeds_with_force() -> Cores:
 
 @planted("what_is_set_aside_is_kept")
 def clears_away_what_was_set_aside() -> Cores:
-    """After a seed member fails, the data that was set aside is deleted instead of restored."""
+    """Plant a bug: after a failed reseed, the member's original data is deleted, not moved back."""
 
     def change(_: ExecutorModel, command: Command) -> Command:
         if isinstance(command, PutBack):
@@ -457,7 +470,7 @@ def clears_away_what_was_set_aside() -> Cores:
 
 @planted("the_held_stay_down")
 def starts_what_is_held() -> Cores:
-    """An executor restarts a held member without a command to release it."""
+    """Plant a bug: an executor restarts an etcd that the scheduler has told it to keep stopped."""
 
     def may_run(context: ExecutorDraft) -> bool:
         return EXECUTOR_GUARDS["may_run"](context) or context.model.phase == "held"

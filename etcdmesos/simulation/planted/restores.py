@@ -74,7 +74,7 @@ def _has_failed(restore: Restore | None) -> bool:
 
 @planted("only_the_lost_are_restored")
 def restores_though_members_live() -> Cores:
-    """A requested restore starts without checking for running members that have newer data."""
+    """Plant a bug: a requested restore is not refused although running members have newer data."""
 
     def action(context: Context) -> Context:
         event = context.event
@@ -93,8 +93,8 @@ def restores_though_members_live() -> Cores:
 
 @planted("the_living_are_set_back_when_asked")
 def takes_the_last_backup_for_a_new_one() -> Cores:
-    """No undo backup is taken before a restore over the running cluster if an older backup exists.
-    The writes since that backup are lost."""
+    """Plant a bug: a restore over the running cluster relies on an older backup for its undo
+    instead of taking a new one, so the writes since that backup are lost."""
 
     def action(context: Context) -> Context:
         rollback = context.model.pending_rollback()
@@ -108,8 +108,8 @@ def takes_the_last_backup_for_a_new_one() -> Cores:
 
 @planted("only_the_lost_are_restored")
 def forgets_how_they_ended() -> Cores:
-    """A restore saves the lost members from an older record, in which the last of them had not
-    exited yet."""
+    """Plant a bug: a restore saves the lost members without their tasks' terminal states, which are
+    the proof that they have exited."""
 
     def change(_: Context, result: Context) -> Context:
         alive = tuple(
@@ -123,7 +123,7 @@ def forgets_how_they_ended() -> Cores:
 
 @planted("only_what_was_read_back_is_restored")
 def restores_what_nobody_read_back() -> Cores:
-    """A backup is not verified again before it is restored."""
+    """Plant a bug: a backup is restored without first being downloaded and verified."""
 
     def action(context: Context) -> Context:
         model = context.model
@@ -143,7 +143,7 @@ def restores_what_nobody_read_back() -> Cores:
 
 @planted("older_ones_are_allowed")
 def takes_the_one_before_unasked() -> Cores:
-    """If the newest backup is damaged, the previous one is restored without permission."""
+    """Plant a bug: if the newest backup is damaged, an older one is restored without permission."""
 
     def action(context: Context) -> Context:
         restore = context.model.record.restore
@@ -162,7 +162,8 @@ def takes_the_one_before_unasked() -> Cores:
 
 @planted("attempts_to_restore_are_new")
 def keeps_the_generation_of_the_lost() -> Cores:
-    """A restored cluster keeps the generation and token of the lost cluster."""
+    """Plant a bug: a restored cluster reuses the lost cluster's generation number and token,
+    instead of getting new ones."""
 
     def action(context: Context) -> Context:
         record = context.model.record
@@ -183,7 +184,8 @@ def keeps_the_generation_of_the_lost() -> Cores:
 
 @planted("orders_are_on_record")
 def seeds_before_it_is_on_record() -> Cores:
-    """The restore command is sent as soon as the backup is fetched, before that step is saved."""
+    """Plant a bug: the executor is told to restore its downloaded backup before that stage is saved
+    in the record, instead of after."""
 
     def change(before: Context, result: Context) -> Context:
         previous = before.model.record.restore
@@ -212,7 +214,7 @@ def seeds_before_it_is_on_record() -> Cores:
 
 @planted("revisions_never_go_back")
 def does_not_raise_revisions() -> Cores:
-    """Revisions continue from the backup's revision, although the restore tool can raise them."""
+    """Plant a bug: a restore does not bump the revision, so clients see revisions go backwards."""
 
     def change(_: Context, result: Context) -> Context:
         restore = result.model.record.restore
@@ -223,7 +225,7 @@ def does_not_raise_revisions() -> Cores:
 
 @planted("restores_are_told")
 def does_not_tell_what_is_missing() -> Cores:
-    """The record omits a successful restore and the writes that may be missing."""
+    """Plant a bug: a restore and its possibly lost writes are left out of the record's history."""
 
     def change(before: Context, result: Context) -> Context:
         history = before.model.record.restores
@@ -238,8 +240,8 @@ def does_not_tell_what_is_missing() -> Cores:
 
 @planted("failed_restores_change_nothing")
 def forgets_who_was_lost() -> Cores:
-    """When a backup turns out to be damaged, the scheduler forgets where the lost members' data
-    is."""
+    """Plant a bug: a restore that fails on a damaged backup drops the lost members from the record,
+    instead of remembering where their data is."""
 
     def change(_: Context, result: Context) -> Context:
         failed = _has_failed(result.model.record.restore)
@@ -250,13 +252,13 @@ def forgets_who_was_lost() -> Cores:
 
 @planted("restores_are_wanted", "it_ends_well")
 def restores_again_and_again() -> Cores:
-    """An abandoned restore is retried forever, because the cluster is still lost."""
+    """Plant a bug: a failed restore is retried forever, instead of waiting for the operator."""
     return _with_false_record({"restore": None}, "restore_if_lost", at=_has_failed)
 
 
 @planted("nothing_begins_empty")
 def begins_empty_when_nothing_comes_of_it() -> Cores:
-    """A new cluster starts empty if its backup turns out to be damaged."""
+    """Plant a bug: a new cluster whose restore fails starts empty, instead of waiting."""
     return _with_false_record({"restore": None}, "plan_bootstrap", "plan_offers", at=_has_failed)
 
 
@@ -269,7 +271,7 @@ LONG_TIME_SECONDS = 1e6
 
 @planted("backups_are_of_voters", "only_the_sound_count")
 def backs_up_whoever_came_last() -> Cores:
-    """Backups are taken from the newest member, even if it is a learner or lags behind."""
+    """Plant a bug: backups come from the newest member, even a learner, not an up-to-date voter."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_backups"](context)
@@ -289,8 +291,8 @@ def backs_up_whoever_came_last() -> Cores:
 
 @planted("one_backup_at_a_time")
 def forgets_the_one_under_way() -> Cores:
-    """If an executor is silent for five seconds, the next backup starts while the first is still in
-    progress."""
+    """Plant a bug: after five seconds of silence from an executor, a second backup starts instead
+    of waiting for the first."""
 
     def plan(context: Context) -> Context:
         view = context.model.backups
@@ -318,7 +320,8 @@ def _plan_retention_with(context: Context, catalogue: Catalogue) -> Context:
 
 @planted("old_ones_go_after_newer_ones_count")
 def makes_room_for_the_next_one() -> Cores:
-    """The newest backup is deleted as soon as the next one is uploaded, before it is verified."""
+    """Plant a bug: the newest backup is deleted when the next is uploaded, before that is
+    verified."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_backups"](context)
@@ -336,7 +339,8 @@ def makes_room_for_the_next_one() -> Cores:
 
 @planted("old_ones_go_after_newer_ones_count")
 def an_hour_is_a_second() -> Cores:
-    """Retention confuses milliseconds with seconds, so it treats recent backups as old."""
+    """Plant a bug: retention overestimates ages, as if by a wrong unit, and deletes recent
+    backups."""
 
     def plan(context: Context) -> Context:
         catalogue = context.model.backups.catalogue
@@ -351,7 +355,7 @@ def an_hour_is_a_second() -> Cores:
 
 @planted("old_ones_go_after_newer_ones_count")
 def everything_there_is_ours() -> Cores:
-    """Retention checks only the cluster's name, so it also deletes another framework's backups."""
+    """Plant a bug: retention deletes the oldest backup even if it belongs to another framework."""
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_backups"](context)
@@ -370,7 +374,8 @@ def everything_there_is_ours() -> Cores:
 
 @planted("it_ends_well", "healthy_is_seen")
 def heals_after_a_good_backup() -> Cores:
-    """No member is replaced while backups fail, so a lost backup target blocks all repairs."""
+    """Plant a bug: no member is replaced while backups fail, although repairs must not need
+    them."""
 
     def plan(context: Context) -> Context:
         if context.model.backups.failures:
@@ -382,7 +387,7 @@ def heals_after_a_good_backup() -> Cores:
 
 @planted("backups_go_on")
 def gives_backups_up() -> Cores:
-    """After a backup fails, the retry delay doubles without a limit."""
+    """Plant a bug: a failed backup is retried after more than a week instead of soon."""
 
     def plan(context: Context) -> Context:
         earlier_failures = context.model.backups.failures

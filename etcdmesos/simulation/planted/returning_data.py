@@ -14,13 +14,15 @@ from etcdmesos.simulation.planted.registry import gate_with, planted, replacing,
 
 @planted("it_ends_well")
 def looks_only_once() -> Cores:
-    """Data that one executor did not find is gone for ever, although its disk is mounted later."""
+    """Plant a bug: a member's data counts as gone forever once an executor fails to find it,
+    although its disk may be mounted later."""
     return replacing(scheduler_with(), own_data, may_turn_up=lambda *_: False)
 
 
 @planted("lost_writes_stay_recoverable")
 def releases_the_declared_dead() -> Cores:
-    """The volume of a member that was declared dead is destroyed unread when it returns."""
+    """Plant a bug: when a member that the operator declared dead returns, its volume is destroyed
+    without a check for writes that the cluster lacks."""
 
     def may_drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
         declared_dead = act.leftover.task.ended == TaskState.GONE_BY_OPERATOR.value
@@ -31,11 +33,13 @@ def releases_the_declared_dead() -> Cores:
 
 @planted("it_ends_well")
 def cannot_cancel_a_restore() -> Cores:
-    """A requested restore waits for ever for the room that the returned members' volumes take."""
+    """Plant a bug: the scheduler ignores a request to cancel a restore, which then waits forever
+    for disk space that returned members' volumes occupy."""
     return scheduler_with(actions={"handle_cancel_restore": lambda context: context})
 
 
 @planted("it_ends_well")
 def overlooks_the_volumes_of_a_lost_record() -> Cores:
-    """A restore waits for ever behind the volumes from which the record could be rebuilt."""
+    """Plant a bug: a restore overlooks the volumes from which a lost record could be rebuilt, and
+    waits forever for the disk space that they occupy."""
     return replacing(scheduler_with(), stages, earlier_claims=lambda *_: [])

@@ -11,18 +11,20 @@ from etcdmesos.simulation.planted.registry import gate_with, planted, replacing,
 
 @planted("no_bootstrap_beside_backups")
 def bootstraps_without_reading_the_target() -> Cores:
-    """A scheduler without a record never asks for the list of backups."""
+    """Plant a bug: a scheduler without a record bootstraps without first checking for backups."""
     cores = scheduler_with(actions={"look_for_timelines": lambda context: context})
     return replacing(cores, origin, wait_for_target=lambda *_: None)
 
 
 @planted("no_bootstrap_beside_backups")
 def uses_its_restore_flag_again() -> Cores:
-    """Every new record obeys -restore-from, although the cluster has moved on since."""
+    """Plant a bug: -restore-from is obeyed again after the record is lost, although the cluster has
+    newer data by then."""
     return gate_with({UseOriginFlag: lambda *_: Granted()})
 
 
 @planted("acknowledged_writes_are_kept")
 def takes_a_bare_mount_point_for_empty() -> Cores:
-    """The record does not name the newest backup, so an empty folder passes for the target."""
+    """Plant a bug: the record does not name the newest backup, so an unmounted backup folder is
+    mistaken for one without backups."""
     return replacing(scheduler_with(), target_notes, with_notes=lambda record, **_: record)

@@ -61,7 +61,7 @@ def find_advice(options: Options, failure: str, effects: Effects) -> Advice | No
 
 
 def _is_better(new: Effects, old: Effects) -> bool:
-    """Decide by the most important figure that clearly differs."""
+    """Return whether `new` beats `old` in the most important figure that clearly differs."""
     for new_figure, old_figure in zip(severity(new), severity(old), strict=True):
         low, high = sorted((new_figure, old_figure))
         if low < high and low <= CLEARLY_LESS * high:
@@ -154,5 +154,6 @@ def _replacement_changes(options: Options, failure: str) -> Iterator[_Change]:
 
 
 def _config_change(options: Options, flags: str, drawback: str = "", **values: Any) -> _Change:
+    """Return a suggestion that sets these config `values`, and is shown as `flags`."""
     config = evolve(options.scheduler_config(), **values)
     return _Change(flags, evolve(options, config=config), drawback)

@@ -149,7 +149,7 @@ class _Experiment:
         return len(working) >= self._world.initial_settings.cluster_size
 
     def _surviving_keys(self) -> frozenset[str] | None:
-        """Return the cluster's keys or, if none serves, those of the best copy that is left."""
+        """Return the cluster's keys or, if none serves, those of the fullest disk or backup."""
         copies = self._world.observer.copies
         _, served = copies.served()
         return served if served is not None else max(copies.readable(), key=len, default=None)
@@ -164,6 +164,7 @@ class _Experiment:
         operator.rebuild_when_asked()
 
     def _note_action(self, fact: Fact) -> None:
+        """Record the operator's command, if any, that this scheduler step has handled."""
         if not isinstance(fact, Stepped):
             return
         if fact.before.settings.run_mode is RunMode.REBUILD:

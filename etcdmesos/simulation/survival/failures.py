@@ -39,10 +39,12 @@ def _kill_member(world: World) -> None:
 
 
 def _lose_machine(world: World) -> None:
+    """Power off a follower's machine for good.  The leader's comes first in the list."""
     _power_off(world, _hosts(_members(world))[-1:])
 
 
 def _lose_leader_machine(world: World) -> None:
+    """Power off the leader's machine, which comes first in the list, for good."""
     _power_off(world, _hosts(_members(world))[:1])
 
 
@@ -106,6 +108,7 @@ def _stop_master(world: World) -> None:
 
 
 def _lose_record(world: World) -> None:
+    """Delete the scheduler's stored record."""
     world.records.restore(None)
 
 

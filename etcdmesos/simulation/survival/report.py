@@ -81,6 +81,7 @@ def _check_count(name: str, count: int) -> None:
 
 
 def _worst_seed(runs: Sequence[Effects]) -> int:
+    """Return the random seed of the worst run, which is also its index in `runs`."""
     return max(
         range(len(runs)),
         key=lambda seed: (severity(runs[seed]), runs[seed].seconds_until_members_back),
@@ -88,6 +89,7 @@ def _worst_seed(runs: Sequence[Effects]) -> int:
 
 
 def _row(failure: str, runs: Sequence[Effects], advice: Advice | None) -> Row:
+    """Combine a failure's runs into one row, with the worst value of each figure."""
     actions = (action for run in runs for action in run.operator_actions)
     return Row(
         description=FAILURES[failure].description,

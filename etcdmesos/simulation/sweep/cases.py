@@ -89,7 +89,7 @@ def parse(text: str) -> Case:
 
 
 def cases(operation: str) -> Iterator[Case]:
-    """Yield all cases of one operation."""
+    """Yield a test case for each fault and duration at each record save of `operation`."""
     world = World(OPERATIONS[operation].options)
     has_flag_to_forget = registered()["FlagForgotten"](pick=0, seconds=0.0).available(world)
     for save in range(1, count_saves(operation) + 1):
@@ -155,5 +155,6 @@ def _begin(world: World, operation: Operation) -> list[Fact]:
 
 def _done(world: World, operation: Operation) -> bool:
     record = world.ledger.saved_record
+    # An operation that repeats for each member is cut short before the cluster is healthy.
     settled = operation.repeats or schedule.healthy(world)
     return record is not None and settled and bool(operation.done(world, record))

@@ -94,6 +94,7 @@ def _restore_at(world: World) -> None:
 
 
 def _restore_over_living(world: World) -> None:
+    """Restore the newest backup over the running cluster."""
     world.operator.restore(world.operator.restorable()[-1].name, over_living=True)
 
 
@@ -111,7 +112,7 @@ def _record(world: World) -> Record:
 
 
 def _has_grown(_world: World, record: Record) -> bool:
-    """Return whether a new cluster has its second voter."""
+    """Return whether a reseeded or restored cluster has gained its second voter."""
     voters = sum(member.step is Step.VOTER for member in record.members)
     return bool(record.reseeds or record.restores) and voters > 1
 
@@ -121,6 +122,7 @@ def _count_external(record: Record) -> int:
 
 
 def _all_in_new_tasks(_world: World, record: Record) -> bool:
+    """Return whether the rollout is over, and no member still runs its first task."""
     return not record.rollout and all(m.tasks[-1].id != f"{m.name}-1" for m in record.members)
 
 
@@ -130,6 +132,7 @@ def _defragmented(world: World, _record: Record) -> bool:
 
 
 def _reopened(world: World, record: Record) -> bool:
+    """Return whether the cluster was made read-only for a move, and accepts writes again."""
     return "closed" in world.ledger.phases and record.closure is None
 
 
