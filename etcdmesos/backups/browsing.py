@@ -25,7 +25,7 @@ class Period:
     until: Moment | None = None
 
     def begins_after(self, revision: int, at: float) -> bool:
-        """Return whether `revision`, written at the Unix time `at`, is before the period."""
+        """Return whether the period begins after `revision`, written at the Unix time `at`."""
         since = self.since
         if since is None:
             return False
@@ -34,7 +34,7 @@ class Period:
         return at < (since.time or math.inf)  # no time means the end of the log
 
     def ends_before(self, revision: int, at: float) -> bool:
-        """Return whether `revision`, written at the Unix time `at`, is after the period."""
+        """Return whether the period ends before `revision`, written at the Unix time `at`."""
         until = self.until
         if until is None:
             return False

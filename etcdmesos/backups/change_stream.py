@@ -48,7 +48,7 @@ def _encode_block(cluster_id: str, revisions: list[Revision]) -> bytes:
 
 
 def _untimed_extent(after: int, last: int) -> Extent:
-    """Return an extent without times, which the stream does not need."""
+    """Return the revision range above `after` up to `last`, with times of 0: streams need none."""
     return Extent(after=after, last=last, since=0.0, until=0.0)
 
 

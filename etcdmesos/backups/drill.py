@@ -53,7 +53,7 @@ class Drill:
 
     @property
     def flawless(self) -> bool:
-        """Return whether the drill passed, and found no fault in the change log either."""
+        """Return whether the trial restore passed, and found no fault in the change log either."""
         return self.passed and not self.log_failure
 
     @property

@@ -46,7 +46,7 @@ def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
 
 
 def last_reachable_revision(extents: Iterable[Extent], revision: int) -> int:
-    """Return the newest revision to which `extents` can extend a snapshot of `revision`."""
+    """Return how far the log segments `extents` continue after `revision` without a gap."""
     run = run_from(extents, revision)
     return revision if run is None else run.last
 

@@ -42,9 +42,9 @@ class _Candidate:
 
 
 def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
-    """Return the framework IDs that may have the newest data.  `origins` are the IDs' hashes.
+    """Return the framework IDs whose backups may have the newest data, as hashes (`origins`).
 
-    Four rules exclude candidates, in order.  A rule that would leave no candidate is ignored.
+    Four rules exclude IDs, in order.  A rule that would exclude all remaining IDs is ignored.
     """
     if len(origins) < 2:
         return list(origins)
@@ -57,7 +57,10 @@ def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
 
 
 def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
-    """Collect the facts that decide whether `latest` means the framework ID with this hash."""
+    """Summarize how one framework ID's cluster began and ended, to choose the latest backup.
+
+    `origin` is the hash of that ID.  It has one timeline per bootstrap, reseed or restore.
+    """
     timelines = repository.timelines_of(origin)
     log = repository.log(timelines[0])
     branch = timelines[-1].branch
@@ -74,9 +77,10 @@ def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
 
 
 def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the candidate never had a key: it was neither restored nor written to.
+    """Return whether the cluster `candidate` never had a key: no restore, and no write.
 
-    If that is true of all candidates, the one that ran last does not count as empty.
+    `candidates` are the clusters that may have the latest backup.  If all are empty, the one that
+    ran last does not count as empty, so that one remains.
     """
 
     def may_have_keys(installation: _Candidate) -> bool:
@@ -88,10 +92,10 @@ def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
 
 
 def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the candidate is a restored copy that was never used, as in a rehearsal.
+    """Return whether the cluster `candidate` was restored from another, but never used.
 
-    Such a copy has no writes of its own, and no other candidate was restored from it.  Either it
-    was uninstalled again, or its source kept running after the restore.
+    Such a test copy has no writes of its own, and none of the clusters `candidates` was restored
+    from it.  Either it was uninstalled again, or its source kept running after the restore.
     """
     restore = candidate.branch
     if restore is None or candidate.written:
@@ -103,9 +107,9 @@ def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
 
 
 def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the candidate's cluster has stopped, and a restored copy has replaced it.
+    """Return whether the cluster `candidate` has stopped, and one restored from it took over.
 
-    The copy must have all of the data, or else have writes of its own and still be installed.
+    The successor must have all of the data, or else have writes of its own and still be installed.
     """
     for other in candidates:
         restore = other.branch
@@ -131,10 +135,10 @@ def _restored_everything(branch: Branch, source: _Candidate) -> bool:
 
 
 def _was_outlived(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the candidate was uninstalled, and another cluster kept running after that.
+    """Return whether the cluster `candidate` was uninstalled, and another one ran for longer.
 
-    The other cluster must be the source of the candidate's restore, or else have writes and still
-    be installed.
+    That other cluster must be the one that `candidate` was restored from, or else have writes and
+    still be installed.
     """
     ran_later = (other for other in candidates if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(

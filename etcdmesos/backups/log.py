@@ -132,7 +132,7 @@ class Log:
         return LogListing(listing.backups, recent + listing.segments)
 
     def _list_trusted(self, folders: Sequence[str]) -> Iterator[Sequence[Extent]]:
-        """Yield the extents in each folder, except those that may come from a corrupt member."""
+        """Yield the segments in each folder, except those that may come from a corrupt member."""
         for extents in self._segments.listings(folders):
             trusted = extents
             for suspect in self._suspect:
@@ -153,7 +153,7 @@ class Log:
         return _windows([backup for backup in backups if backup.name not in unusable], segments)
 
     def last_reachable_revision(self, after: int, until: float = math.inf) -> int:
-        """Return the newest revision to which the log extends a snapshot of revision `after`.
+        """Return the newest revision that replaying the log from `after` reaches without a gap.
 
         Segments beyond the revision `until` may be ignored.
         """
@@ -199,7 +199,7 @@ class Log:
         return [ref for ref in segments if ref.extent.last == revision]
 
     def closed_at(self, revision: int) -> bool:
-        """Return whether the stored log says the cluster was closed for a move at `revision`."""
+        """Return whether the stored log says that writes were stopped for a move at `revision`."""
         stored = [extent for extent, folder in self.ending_at(revision) if folder]
         return bool(stored) and max(stored, key=lambda extent: extent.until).closed
 
@@ -407,7 +407,7 @@ class Log:
         return by_time + self.by_revision(mark.revision, mark.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
-        """Return the segments that no other one continues, without their revisions."""
+        """Return the headers of the segments that have no direct successor among `segments`."""
         folders = dict(segments)
         final = sorted(times.final_extents(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)

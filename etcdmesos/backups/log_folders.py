@@ -58,6 +58,7 @@ class LogFolders:
         """List at least the segments with revisions above `after`, up to `until`."""
         first = bisect_right(self._revisions, after)
         last = max(first, bisect_left(self._revisions, until))
+        # Segments lag behind their backup, so list the neighbouring backups' folders too.
         return self._listing(range(first - NEIGHBOUR_FOLDERS, last + NEIGHBOUR_FOLDERS))
 
     def by_time(self, since: float, until: float) -> LogListing:

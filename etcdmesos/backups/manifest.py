@@ -88,7 +88,7 @@ def origin_in(name: str) -> str:
 
 
 def generation_in(name: str) -> int:
-    """Return the cluster's generation in a backup's name, or 0 if the name is invalid."""
+    """Return the generation in a backup's name, or 0.  Each reseed or restore increases it."""
     return parse_backup_name(name).generation
 
 

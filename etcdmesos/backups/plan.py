@@ -203,7 +203,7 @@ def _newest_of_installation(
 
 
 def _usable_backups(timeline: Timeline, request: Request, with_log: bool) -> list[Manifest]:
-    """Return the timeline's backups from which `latest` may be chosen, newest first."""
+    """Return one cluster's backups that a restore of `latest` may use, newest first."""
     not_skipped = [backup for backup in timeline.backups if backup.name not in request.refused]
     if request.into_running_cluster and not with_log:
         # A backup that was taken just before a restore of some keys has the mistake which that
@@ -258,8 +258,8 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     end_times = (extent.until for extent, _ in log.ending_at(last_revision))
     end_time = max(end_times, default=base.taken_at)
     closed = log.closed_at(last_revision)
-    # Without later writes, the snapshot is used as it is.  The exception is a cluster that was
-    # closed for a move: the plan must still say so, and which users the cluster had last.
+    # Without later writes, the snapshot is used as it is.  The exception is a cluster whose writes
+    # were stopped for a move (`closed`): the plan must say so, and name its last users.
     if last_revision == base.revision and not closed:
         return Plan(base=base, log=log, at=max(end_time, base.taken_at))
     end = Mark(last_revision, end_time)
@@ -350,10 +350,10 @@ def _shared_scopes(
 
 
 def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None:
-    """Plan a restore to a time, or return None if no timeline in `scopes` has that time.
+    """Plan a restore to a time, or return None if no change log in `scopes` covers that time.
 
-    Two timelines have the same time only if a clock has jumped, and then the newer one is used.
-    Raises NoSuchBackup if the time is ambiguous within a timeline.
+    Each scope has the log and backups of one etcd cluster.  Two overlap only if a clock has jumped,
+    and then the newer one is used.  Raises NoSuchBackup if the time is ambiguous within one log.
     """
     for scope in scopes:
         if moment.time <= scope.until and (mark := scope.log.revision_at(moment.time)):
@@ -371,7 +371,7 @@ def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None
 
 
 def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None:
-    """Plan a restore to a revision, or return None if no timeline in `scopes` has it."""
+    """Plan a restore to a revision, or return None if no log or backup in `scopes` has it."""
     match = _choose_base(scopes, moment.revision)
     if match is None:
         return None
@@ -379,7 +379,8 @@ def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | 
     mark = Mark(moment.revision, moment.time or scope.log.time_of(moment.revision))
     # The time is 0 if the log lacks the revision.  The backup's date is then used instead.
     written_at = mark.at or base.taken_at
-    # A cluster may have kept running after it was copied.  The copy never had those later writes.
+    # `scope.until` is when the requested cluster was restored from this one.  This one may have
+    # kept running, but the restored copy never had those later writes.
     written_before_copy = written_at <= scope.until
     return _exact_plan(base, scope.log, mark, moment) if written_before_copy else None
 
@@ -412,7 +413,10 @@ def _choose_base(
 
 
 def _exact_plan(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
-    """Return the plan that moves the snapshot `base` forward or back to exactly `mark`."""
+    """Return the plan that replays or rewinds the backup `base` to exactly `mark.revision`.
+
+    `moment` is what the operator asked for.  Its time, if any, selects the etcd users.
+    """
     return Plan(
         base=base,
         log=log,

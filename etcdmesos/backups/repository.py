@@ -62,7 +62,10 @@ class RepositoryView:
         self._logs: dict[Timeline, Log] = {}
 
     def timelines_of(self, origin: str) -> list[Timeline]:
-        """Return the timelines of the framework ID with the hash `origin`, newest first."""
+        """Return one backup series per etcd cluster that a framework has run, newest first.
+
+        `origin` is the hash of the framework's ID.
+        """
         return [timeline for timeline in self.timelines if timeline.origin == origin]
 
     def lineage(self, origin: str) -> dict[Timeline, float]:
@@ -91,7 +94,7 @@ class RepositoryView:
         return valid_until
 
     def log(self, timeline: Timeline) -> Log:
-        """Return the change log of `timeline`, which is created on first use."""
+        """Return the change log of one etcd cluster (`timeline`), and cache it."""
         if timeline not in self._logs:
             orphans = self._orphans.get((timeline.origin, timeline.generation), ())
             self._logs[timeline] = Log(
@@ -123,7 +126,7 @@ class RepositoryView:
         return Log(cluster_id, (), orphans, self._segments, self._recent, self._suspect)
 
     def windows(self, timeline: Timeline) -> tuple[Window, ...]:
-        """Return the timeline's restorable periods, oldest first.  This lists its whole log."""
+        """Return one etcd cluster's restorable periods, oldest first.  This lists its whole log."""
         return self.log(timeline).windows(self.failed)
 
     @cached_property

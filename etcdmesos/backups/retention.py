@@ -101,7 +101,10 @@ class Retention:
         return max(self.keep.seconds or 0, intervals_between_backups * self.interval)
 
     def covers(self, other: Retention) -> bool:
-        """Return whether this keeps at least the period and the tiers that `other` promises."""
+        """Return whether this policy keeps at least the period and the backups that `other` does.
+
+        Backups are compared for each tier: hourly, daily, weekly and monthly.
+        """
         if self.period < other.period:
             return False
         for tier, tier_seconds in _MAX_TIER_SECONDS.items():
@@ -273,9 +276,9 @@ def _last_of_generations(backups: tuple[Manifest, ...]) -> set[str]:
 
 
 def _last_passed_drills(usable: tuple[Manifest, ...], drills: Mapping[str, Drill]) -> set[str]:
-    """Return the newest backup that passed any drill, and the newest that passed a hash check.
+    """Name the newest backup that passed a trial restore, and the newest with a verified hash.
 
-    `usable` are the backups that have not failed a drill, newest first.
+    `usable` are the backups that have not failed such a trial (a drill), newest first.
     """
     passed = [backup.name for backup in usable if backup.name in drills]
     hash_compared = [name for name in passed if drills[name].hash_compared]
@@ -338,7 +341,7 @@ def _ages(backups: tuple[Manifest, ...], read_at: float, max_gap: float) -> dict
 def _exceeds_count_and_age(newer_count: int, age: float, keep: Keep) -> bool:
     """Return whether a backup of `age` seconds, with `newer_count` newer ones, is beyond `keep`.
 
-    This checks the count, the age and the minimum age, but not the tiers.
+    This checks the count, the age and the minimum age, but not the rules `hourly` to `monthly`.
     """
     kept_by_count = keep.count is not None and newer_count < keep.count
     kept_by_age = keep.seconds is not None and age <= keep.seconds

@@ -152,5 +152,5 @@ BROKEN_BACKUP_REASON = (
 
 
 def names_from_addresses(refused: Iterable[str]) -> tuple[str, ...]:
-    """Return the last part of each backup's or segment's URL, without the snapshot suffix."""
+    """Reduce the URLs of the backups or segments to skip (`refused`) to their plain names."""
     return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT_SUFFIX) for address in refused)

@@ -20,9 +20,9 @@ class SuspectLog:
     """The member that the log may have been read from; "" if a drill found the difference."""
 
     def covers(self, cluster_id: str, extent: Extent) -> bool:
-        """Return whether the segment `extent` of the cluster `cluster_id` is suspect.
+        """Return whether a cluster's log segment lies in this range, and so may be corrupt.
 
-        An empty segment can be suspect too, because the member may have missed a write.
+        An empty segment counts too, because a corrupt member may have missed a write.
         """
         later_at_same_revision = extent.after == self.after and extent.until > self.since
         return cluster_id == self.cluster_id and (

@@ -109,7 +109,7 @@ def timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
 
 
 def never_ended(catalogue: Catalogue, owner: str) -> tuple[Timeline, ...]:
-    """Return the timelines of the framework name `owner` whose cluster may still be running."""
+    """Return the backup series of the framework name `owner` whose cluster may still be running."""
     owned = (timeline for timeline in timelines(catalogue) if timeline.may_belong_to(owner))
     return tuple(timeline for timeline in owned if timeline.ending is None)
 
@@ -135,11 +135,11 @@ def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> 
 
 
 def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
-    """Return the reseed or restore that the timeline with these backups began with, if any.
+    """Return the reseed or restore that created the etcd cluster with these backups, if any.
 
-    `oldest` says whether this is the oldest remaining timeline of its framework ID.  If the data
-    once came from another framework's backup, the oldest timeline reports that backup.  So the link
-    survives when the timeline that began with the restore is deleted.
+    `oldest` says whether this is its framework ID's oldest cluster that still has backups.  If the
+    data once came from another framework's backup, that cluster reports it as its source.  So the
+    link survives when the backups of the cluster that was actually restored are deleted.
     """
     branch = next((backup.branch for backup in backups if backup.branch), None)
     source = next((backup.restored_from for backup in backups if backup.restored_from), "")
@@ -151,7 +151,7 @@ def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
 def _successors(
     timeline: Timeline, all_timelines: Iterable[Timeline]
 ) -> list[tuple[Timeline, Branch]]:
-    """Return the timelines that were restored from the framework ID of `timeline`.
+    """Return the clusters (timelines) that were restored from a backup of `timeline`'s framework.
 
     They must have the same framework name, but another ID.  Each is paired with its restore.
     """

@@ -55,8 +55,8 @@ MIN_REQUEST_DELAY_SECONDS, MAX_REQUEST_DELAY_SECONDS = 5.0, 300.0
 def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
     """Return why the change log needs a new backup to continue from, or "" if it does not.
 
-    With `closing`, answer as if the cluster were closed for a move to another data centre.  Then
-    the backup's users must be known, and the length of the log does not matter.
+    With `closing`, answer as if writes had been stopped for a move to another data centre.  Then
+    the backup's etcd users must be known, and the length of the log does not matter.
     """
     tail = follower.tail
     if tail is None or follower.base is None:
@@ -84,8 +84,8 @@ def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
 def is_marked_closed(follower: Follower, revision: int) -> bool:
     """Return whether the stored log is complete, and says that writes stopped at `revision`.
 
-    The cluster was closed for a move.  The newest backup and its log then restore it exactly,
-    including its users.
+    A cluster is closed to writes before it moves to another data centre.  The newest backup and its
+    log then restore it exactly, including its users.
     """
     stored_segments = follower.run
     tail = follower.tail
@@ -101,17 +101,18 @@ def is_marked_closed(follower: Follower, revision: int) -> bool:
 
 
 def expire_reads(follower: Follower) -> Follower:
-    """Require a new read of etcd's users in a cluster that is closed for a move.
+    """Forget the reads of etcd's users since writes were stopped for a move, to force a new one.
 
-    Closing stops writes but not changes to etcd's users, so an earlier read may be out of date.
+    Users can still change while writes are stopped, so an earlier read may be out of date.
     """
     return with_fields(follower, {"reading_closed_at": 0, "read_closed_at": 0})
 
 
 def closed_mark_removed(follower: Follower) -> bool:
-    """Return whether the stored log no longer says that the cluster is closed for a move.
+    """Return whether the stored log no longer says that the cluster is closed to writes.
 
-    The result is False while an upload with that mark may still arrive at the target.
+    That mark is set for a move to another data centre.  The result is False while an upload with
+    the mark may still arrive at the target.
     """
     situation = follower.situation
     follows_newest_backup = follower.base is not None and follower.base == situation.base
@@ -124,11 +125,11 @@ def closed_mark_removed(follower: Follower) -> bool:
 
 
 def _should_mark_closed(model: Follower, tail: TailState) -> bool:
-    """Return whether the next segment must say that the cluster is closed for a move.
+    """Return whether the next segment must say that the cluster is closed to writes for a move.
 
-    The revisions in memory (`tail`) must end at the closed cluster's last revision, and its users
-    and lease TTLs must have been read.  A mark that an earlier scheduler stored is kept, even if no
-    member answers this one.
+    The revisions in memory (`tail`) must end at the cluster's last revision, and its users and
+    lease TTLs must have been read.  A mark that an earlier scheduler stored is kept, even if no
+    member answers this scheduler.
     """
     final_revision = model.situation.closed_at  # 0 if the cluster is open
     if not final_revision or tail.last != final_revision or new_backup_reason(model):
@@ -241,7 +242,7 @@ def start_following(context: Context) -> Context:
 def handle_changes_read(context: Context) -> Context:
     """Record how far the watch has got, and clear any earlier read failure."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
-    # If the cluster is closed for a move, only a read that began afterwards has its final users.
+    # If writes are stopped for a move, only a read that began afterwards has the final users.
     closed_revision_at_start = context.model.reading_closed_at
     return context.update(
         read_at=context.now, missed=False, read_failure="", read_closed_at=closed_revision_at_start
@@ -295,8 +296,8 @@ def handle_log_opened(context: Context) -> Context:
     older = {**model.logs, **event.logs}
     runs = older.pop(base.name, ())
     watched_users = model.tail.users if model.tail is not None else None
-    # A log that may be corrupt needs a new backup.  The first folder that is opened afterwards
-    # does not count as one; only the next does.
+    # A log that may be corrupt needs a new backup.  The first folder opened after the reset (`base`
+    # is None) may be an old backup's, so only the second one clears that need.
     still_needs_backup = model.needs_new_base and model.base is None
     return context.update(
         base=base,
@@ -462,16 +463,17 @@ def store_segment(context: Context) -> Context:
     if context.now < due_at:
         return context.wake_by(due_at)
     command = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
-    # A store that fails may still reach the target.  So if this one changes whether the log says
-    # "closed for a move", that is unknown until a store succeeds.
+    # `marked` says whether the stored log has the mark "closed to writes for a move".  A failed
+    # upload may still arrive, so a change of the mark is unknown (None) until an upload succeeds.
     marked_meanwhile = closed if model.marked is closed else None
     return context.update(store_requested_at=context.now, marked=marked_meanwhile).ask(command)
 
 
 def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
-    """Return when the next segment is due, or None if there is nothing to store.
+    """Return when the next log segment is due, or None if there is nothing to store.
 
-    `closed` says whether that segment would mark the cluster as closed for a move.
+    `tail` describes the revisions in memory.  `closed` says whether the segment would mark the
+    cluster as closed to writes, for a move to another data centre.
     """
     situation = model.situation
     runs = model.runs
@@ -517,7 +519,7 @@ def request_backup(context: Context) -> Context:
         return context
     requested_recently = context.now < model.requested_at + 2 * MAX_REQUEST_DELAY_SECONDS
     requests = model.requests if requested_recently else 0
-    # The delay does not grow while the cluster is closed for a move, because clients are waiting.
+    # The delay does not grow while writes are stopped for a move, because clients are waiting.
     max_delay = (
         MIN_REQUEST_DELAY_SECONDS if model.situation.closed_at else MAX_REQUEST_DELAY_SECONDS
     )
@@ -531,6 +533,6 @@ def request_backup(context: Context) -> Context:
 
 @cache
 def controller() -> Controller[Context, Follower, Any]:
-    """Return the follower's chart, bound to the conditions and actions in this module."""
+    """Return the change log's statechart, bound to the conditions and actions in this module."""
     events = FollowerEvent.__subclasses__()
     return Controller(read("follower"), functions=globals(), events=events)

@@ -113,8 +113,9 @@ class Client:
         without_backup: bool = False,
     ) -> Operation:
         """Start or control an update of the members to the scheduler's flags."""
-        # Older schedulers do not know the second field.
+        # Send `without_backup` only if it is set, because older schedulers do not know it.
         fields = {"action": action, **({"without_backup": True} if without_backup else {})}
+        # A new rollout would be accepted only if some members still differ from the flags.
         finished = outcomes.rolled_out(lambda: not self.dry_run.rollout().refused)
         by_action = {"start": finished, "resume": finished, "undo": outcomes.rolled_back}
         return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)
@@ -135,7 +136,7 @@ class Client:
         return self._start("pause", fields, outcomes.paused(seconds), by_history=False)
 
     def resume(self) -> Operation:
-        """End a pause, or continue a stopped adoption."""
+        """End a pause, or continue the stopped takeover of an external cluster (-adopt)."""
         return self._start("resume", {})
 
     # Recovery
@@ -154,7 +155,11 @@ class Client:
         over_living: bool = False,
         without_leased: bool = False,
     ) -> Restore:
-        """Replace all data of the cluster with a backup, or with its state at a moment."""
+        """Replace all data of the cluster with a backup, or with its state at the moment `at`.
+
+        `older` allows an older backup if the newest is damaged.  `over_living` allows replacing a
+        running cluster.  `without_leased` leaves out all leases and their keys.
+        """
         from etcdmesos.client import restore  # slow to import
 
         request = restore.RestoreRequest(
@@ -175,7 +180,7 @@ class Client:
         return self._start("release", {"members": members})
 
     def acknowledge(self, finding: str = "") -> Operation:
-        """Accept and clear the finding `data_loss`, which is the default, or `protection`."""
+        """Clear a warning in the status: `data_loss`, which is the default, or `protection`."""
         return self._start("acknowledge", {"finding": finding} if finding else {})
 
     # Migration and removal
@@ -185,7 +190,10 @@ class Client:
         return self._start("move-in", {}, outcomes.moved_in, outcomes.current_step)
 
     def move_out(self, member: str = "") -> Operation:
-        """Add the external member NAME=PEER_URL.  The result is the command that starts it."""
+        """Move the cluster off Mesos by one step: add the external member NAME=PEER_URL.
+
+        The operation's result is the command line that starts that member.
+        """
         name = member.partition("=")[0]
         outcome = outcomes.external_member_added(name) if name else None
         return self._start("move-out", {"member": member}, outcome, by_history=False)
@@ -209,7 +217,7 @@ class Client:
         return self._start("uninstall", {"cluster": cluster_name}, outcomes.uninstalled, steps)
 
     def forget(self, cluster_name: str) -> Operation:
-        """Archive the record of a cluster whose framework Mesos has removed."""
+        """Archive the scheduler's saved state of a cluster whose framework Mesos has removed."""
         return self._start("forget", {"cluster": cluster_name})
 
     def _before(self) -> Document:
@@ -226,18 +234,20 @@ class Client:
         *,
         by_history: bool = True,
     ) -> Operation:
-        """Request an operation.  Without an `outcome`, it is complete once it is accepted.
+        """Request an operation, and return a handle to wait for it.
 
-        With `by_history`, the `outcome` is used only if the history does not have the request.
+        `outcome` recognizes its end in a status; without one, it is complete once accepted.  With
+        `by_history`, the scheduler's history of requests decides, and `outcome` is the fallback.
         """
         accepted = self.connection.submit(operation, fields)
         if outcome is None:
             return Operation(accepted.message)
-        order = accepted.order if by_history else ""
-        wait = partial(await_outcome, self.connection, outcome, steps, order=order)
+        request_id = accepted.order if by_history else ""
+        wait = partial(await_outcome, self.connection, outcome, steps, order=request_id)
         return Operation(accepted.message, wait)
 
     def _schedulers(self) -> Schedulers:
+        """Return the schedulers' addresses, or for a zk:// URL a callable that looks them up."""
         try:
             address = admin_address(self.config.admin)
         except ValueError as error:

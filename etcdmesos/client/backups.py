@@ -40,6 +40,7 @@ def list_backups(connection: Connection, config: RepositoryConfig) -> Document:
 
 
 def _list_of_scheduler(connection: Connection) -> dict[str, Any]:
+    """Ask the scheduler for its backups and restorable periods (`windows`).  Raises NoBackup."""
     listing: dict[str, Any] = connection.get("backups")
     if listing["target"] is None:
         raise NoBackup(NO_TARGET)
@@ -57,6 +58,7 @@ def _list_of_scheduler(connection: Connection) -> dict[str, Any]:
 
 
 def _list_at_target(config: RepositoryConfig) -> dict[str, Any]:
+    """List the backups directly at the target, in the format of the scheduler's response."""
     repository, url = open_repository(config), config.backup_url
     catalogue = repository.catalogue()
     if not (catalogue.backups or catalogue.unfinished or catalogue.broken):
@@ -66,20 +68,24 @@ def _list_at_target(config: RepositoryConfig) -> dict[str, Any]:
         )
     backups = [_entry(backup, catalogue.drills.get(backup.name)) for backup in catalogue.backups]
     view, origin = RepositoryView(catalogue, repository.log), ""
-    timelines = {line: line.to_json(view.windows(line)) for line in view.timelines}
+    timelines = {timeline: timeline.to_json(view.windows(timeline)) for timeline in view.timelines}
+    # `windows` has the restorable periods for `latest`, and is empty if that is ambiguous.
     with suppress(NoSuchBackup):
         origin = latest_origin(view, Request(owner=config.framework_name))
-    latest = reversed(view.timelines_of(origin))
+    latest_timelines = reversed(view.timelines_of(origin))
     return {
         "target": url,
         "trouble": "",
         "backups": backups,
         "timelines": list(timelines.values()),
-        "windows": [window for line in latest for window in timelines[line]["windows"]],
+        "windows": [
+            window for timeline in latest_timelines for window in timelines[timeline]["windows"]
+        ],
     }
 
 
 def _entry(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
+    """Return one backup's entry in the list, with the result of its trial restore (`drill`)."""
     keys = {"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}
     return {
         **asdict(manifest),
@@ -104,7 +110,7 @@ class EtcdPrograms:
 
 @backup_errors()
 def verify_snapshot(selection: Selection) -> tuple[float, Drill | None]:
-    """Read the snapshot back.  Return the seconds that this took, and the backup's last drill."""
+    """Check the snapshot's hash.  Return the seconds taken, and its last trial restore's result."""
     folder, manifest = selection.folder, selection.plan.base
     drill = folder.view.catalogue.drills.get(manifest.name)
     if drill is not None and not drill.passed:
@@ -127,7 +133,7 @@ def verify_restore(selection: Selection, etcd: EtcdPrograms) -> Rehearsal:
 
 @backup_errors()
 def verify_log(selection: Selection) -> int | None:
-    """Read the backup's segments.  Return their last revision, or None if they add none."""
+    """Check the backup's change log by reading it.  Return its last new revision, or None."""
     manifest = selection.plan.base
     extents = selection.folder.repository.log.extents(manifest.name)
     last = max((extent.last for extent in extents), default=0)

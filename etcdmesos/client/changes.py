@@ -54,22 +54,25 @@ class History:
     def before(self, change: Change) -> tuple[str, int]:
         """Return the backup and the revision that restore the state just before `change`.
 
-        The backup's name is "" if the revision alone is unambiguous.
+        The backup's name is "" if the revision alone is unambiguous: only one cluster had it, and
+        that cluster belongs to the newest framework ID.
         """
         revision, name = change.revision.number - 1, change.excerpt.log.backups[0].name
-        # Without raised revisions, a number may occur in several clusters.
-        count = sum(part.start.revision <= revision <= part.end.revision for part in self.excerpts)
-        same_origin = origin_in(name) == origin_in(self.excerpts[-1].log.backups[0].name)
-        return "" if count == 1 and same_origin else name, revision
+        # A reseed or restore may reuse revision numbers, so several clusters can have this one.
+        clusters_with_revision = sum(
+            part.start.revision <= revision <= part.end.revision for part in self.excerpts
+        )
+        of_newest_framework = origin_in(name) == origin_in(self.excerpts[-1].log.backups[0].name)
+        return "" if clusters_with_revision == 1 and of_newest_framework else name, revision
 
 
 def open_history(connection: Connection, config: RepositoryConfig, period: Period) -> History:
     """Find the change log of `period`.  Raises EtcdMesosError."""
-    future = period.until is None or period.until.time > time.time()  # noqa: TID251
-    folder = open_folder(connection, Location(config), END if future else period.until)
+    ends_in_future = period.until is None or period.until.time > time.time()  # noqa: TID251
+    folder = open_folder(connection, Location(config), END if ends_in_future else period.until)
     origin = latest_origin(folder.view, folder.request)
-    parts = excerpts_for_period(folder.view, origin, period)
-    if not parts:
+    excerpts = excerpts_for_period(folder.view, origin, period)
+    if not excerpts:
         raise NoBackup(
             "these backups have no change log: it needs a scheduler of this version, with a "
             "-change-log-interval above 0"
@@ -82,7 +85,7 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
         connection.reporter.warning(
             f"warning: {period.since} is in the future: check the time zone"
         )
-    return History(period, parts)
+    return History(period, excerpts)
 
 
 def _check_revision(bound: Moment, logs: Sequence[Log], reporter: Reporter) -> None:

@@ -36,7 +36,7 @@ class Closing(Operation):
         self._status: Document = {}
 
     def handover(self) -> Handover:
-        """Wait until the cluster is closed, and return how to restore it elsewhere."""
+        """Wait until writes are stopped and stored, and return the flags to restore elsewhere."""
         self.wait()
         backups, cluster = self._status["backups"], self._status["cluster_name"]
         source = f"{backups['target'].rstrip('/')}/{cluster}/latest" if backups else ""
@@ -48,11 +48,13 @@ class Closing(Operation):
         return Handover(revision=revision, restore_from=source, restore_flags=flags)
 
     def _await_closed(self, deadline: float) -> str:
+        """Wait until writes are stopped and all are at the backup target.  Return a summary."""
         advice = "the cluster is not safe to move yet: run close again to keep waiting, or reopen"
         self._status = _await(
             self._connection, self._order, is_closed, self._retry_for, advice, deadline
         )
-        # The history has the first result, but the cluster may have changed since.
+        # The request has succeeded, but the cluster may have changed since.  In that case wait
+        # again, judging by the status alone (no request ID).
         if not is_closed(self._status):
             self._status = _await(
                 self._connection, "", is_closed, self._retry_for, advice, deadline
@@ -61,14 +63,17 @@ class Closing(Operation):
 
 
 def await_reopened(connection: Connection, order: str, retry_for: float, deadline: float) -> str:
-    """Wait until the cluster accepts writes again."""
+    """Wait until a cluster whose writes were stopped accepts them.  `order` is the request's ID."""
     advice = "writes are still stopped, and the scheduler keeps trying"
     _await(connection, order, _is_reopened, retry_for, advice, deadline)
     return "the cluster is open"
 
 
 def is_closed(status: Document) -> bool:
-    """Return whether closing is complete.  Raises OperationFailed if it was cancelled."""
+    """Return whether writes are stopped for a move, and the backup target has all of them.
+
+    Raises OperationFailed if the request to close the cluster was cancelled.
+    """
     closure = status["closure"]
     if closure is None or closure["stage"] in _REOPENING:
         raise OperationFailed(
@@ -80,6 +85,10 @@ def is_closed(status: Document) -> bool:
 
 
 def _is_reopened(status: Document) -> bool:
+    """Return whether writes are allowed again.
+
+    Raises OperationFailed if they are stopped again.
+    """
     closure = status["closure"]
     if closure is not None and closure["stage"] not in _REOPENING:
         raise OperationFailed("the cluster was closed again")
@@ -94,10 +103,11 @@ def _await(
     advice: str,
     deadline: float,
 ) -> Document:
-    """Return the status once the request `order` has succeeded or, without a history, is `done`.
+    """Poll until a request to stop or resume writes has succeeded, and return the last status.
 
-    Raises OperationFailed once a step has failed for `retry_for` seconds.  Time without an active
-    scheduler does not count.
+    `order` is the request's ID; if the scheduler does not know it, `done(status)` decides.  Raises
+    OperationFailed, with `advice`, once a step has failed for `retry_for` seconds.  Time without an
+    active scheduler does not count.
     """
     reported, failing_since = "", None
     while True:

@@ -40,7 +40,7 @@ class ClusterSummary:
 
 
 def in_zookeeper(client: Client) -> Iterator[ClusterSummary]:
-    """Yield the clusters whose records are below the client's zk:// URL."""
+    """Yield a summary of each cluster that is registered below the client's zk:// URL."""
     files = client.config.zookeeper_tls_files()
     with closing(ZooKeeperSchedulers(client.config.admin, files)) as parent:
         for framework, url in parent.clusters().items():
@@ -68,11 +68,13 @@ def on_mesos(client: Client, config: MasterConfig, *, try_https: bool) -> Iterat
                 yield ClusterSummary(name=name, cluster_name=cluster, dashboard=url, why=why)
             continue
         summary = _summary(client.connection.to_cluster(schedulers), name, cluster)
-        if summary.phase or cluster:  # otherwise it may be any framework with such a name
+        # With neither a scheduler's response nor a cluster label, this may be another framework.
+        if summary.phase or cluster:
             yield summary
 
 
 def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramework, ...]:
+    """List the master's etcd frameworks.  With `try_https`, retry if it seems to need HTTPS."""
     try:
         return _read_frameworks(config)
     except Unreadable as error:
@@ -83,6 +85,7 @@ def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramew
 
 
 def _read_frameworks(config: MasterConfig) -> tuple[MatchedFramework, ...]:
+    """Ask the leading master for frameworks with a cluster label or the default name prefix."""
     access = MasterAccess.read(config)
     with closing(access.sessions()) as sessions:
         detector = access.detector(sessions)

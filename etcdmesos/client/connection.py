@@ -63,6 +63,7 @@ def addresses(text: str) -> str:
 
 
 def _address(text: str) -> str:
+    """Normalize one address to host:port or https://host:port.  Raises ValueError."""
     scheme, _, rest = text.rpartition("://")
     host, _, port = rest.rstrip("/").rpartition(":")
     if ":" in host and not (host.startswith("[") and host.endswith("]")):
@@ -170,6 +171,7 @@ class Connection:
                 "GET", url, limits=limits, headers=headers, tls_identity=self._tls_identity
             ) as response:
                 if response.status != http.client.OK:
+                    # This raises the error that the response describes.
                     self._decode(
                         address, f"/v1/{path}", response.status, response.body(MAX_RESPONSE_BYTES)
                     )
@@ -186,7 +188,7 @@ class Connection:
         return body.decode(errors="replace")
 
     def post(self, operation: str, fields: Document) -> str:
-        """Request an operation, and return the response's text, as `submit` does."""
+        """Request an operation, as `submit` does, but return only the response's message."""
         return self.submit(operation, fields).message
 
     def submit(self, operation: str, fields: Document) -> Accepted:
@@ -229,6 +231,10 @@ class Connection:
             scheduler = yield from self._reconnect(deadline)
 
     def _reconnect(self, deadline: float) -> Generator[Message, None, tuple[str, Document] | None]:
+        """Retry until a scheduler responds, and return its address and /stats; None at `deadline`.
+
+        Each failure is yielded as a "cut" (interruption) message.
+        """
         while time.monotonic() < deadline:
             time.sleep(RETRY_SECONDS)
             try:
@@ -272,14 +278,14 @@ class Connection:
         return self._named_by(*standbys[0]) or standbys[0]
 
     def _named_by(self, standby: str, its_stats: Document) -> tuple[str, dict[str, Any]] | None:
-        """Return the leader that a standby names, if that leader responds.
+        """Return the address and /stats of the leading scheduler that a standby points to, or None.
 
-        It is trusted with the token: an attacker who can fake a standby or the record could also
-        fake the leader.
+        The leader may be sent the admin token: an attacker who can fake a standby or the
+        schedulers' saved state could also fake the leader.
         """
-        named = leader_admin_address(its_stats.get("holder"))
+        leader_address = leader_admin_address(its_stats.get("holder"))
         try:
-            leader = addresses(named) if named else ""
+            leader = addresses(leader_address) if leader_address else ""
             if not leader:
                 return None
             if standby.startswith(HTTPS):
@@ -299,6 +305,7 @@ class Connection:
         return address if "://" in address else f"{self._scheme}://{address}"
 
     def _decode(self, address: str, path: str, status: int, body: bytes) -> Any:
+        """Return the JSON body of a successful response, or else raise Refused or NoAnswer."""
         if status == http.client.UNAUTHORIZED and self._token.text:
             raise Refused(
                 f"the token is wrong: {self._token.origin} does not match the "
@@ -312,8 +319,10 @@ class Connection:
                 return json.loads(body)
         except ValueError:
             pass
-        older = ": its scheduler is older than this program" if path.startswith("/v1") else ""
-        raise NoAnswer(f"{address} answered {status} to {path}, without JSON{older}")
+        version_hint = (
+            ": its scheduler is older than this program" if path.startswith("/v1") else ""
+        )
+        raise NoAnswer(f"{address} answered {status} to {path}, without JSON{version_hint}")
 
     def _request(
         self,
@@ -370,7 +379,7 @@ def _speaks_tls(url: str) -> bool:
 
 
 def _detail(body: bytes) -> str:
-    """Return the detail of a problem document, or "" if `body` is something else."""
+    """Return the `detail` of a JSON error response, or "" if `body` is something else."""
     try:
         problem = json.loads(body)
         return str(problem["detail"]) if {"title", "status", "detail"} <= problem.keys() else ""
@@ -390,6 +399,7 @@ def _is_duplicate(event: Mapping[str, str], last: Mapping[str, str]) -> bool:
 
     A scheduler that does not know `last` sends all its events.
     """
+    # An ID is ORIGIN-NUMBER.  Numbers can be compared only within one origin.
     origin, _, number = event["id"].partition("-")
     last_origin, _, last_number = last["id"].partition("-")
     if origin == last_origin:

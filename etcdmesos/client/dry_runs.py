@@ -36,12 +36,14 @@ class DryRuns:
         self._connection = connection
 
     def rollout(self) -> DryRun:
+        """Describe how the members would be updated to the scheduler's flags."""
         return self._get("rollout", action="start")
 
     def defrag(self) -> DryRun:
         return self._get("defrag")
 
     def reseed(self, member: str = "") -> DryRun:
+        """Describe how a new cluster would be started from a surviving member."""
         return self._get("reseed", member=member)
 
     def restore(
@@ -53,7 +55,10 @@ class DryRuns:
         over_living: bool = False,
         without_leased: bool = False,
     ) -> DryRun:
-        """For a running cluster, the result also lists the leased keys.  That needs the token."""
+        """Describe what `Client.restore` would do with the same arguments.
+
+        For a running cluster, the result also lists the leased keys.  That needs the token.
+        """
         from etcdmesos.client import restore  # slow to import
 
         request = restore.RestoreRequest(
@@ -62,18 +67,23 @@ class DryRuns:
         return DryRun(restore.dry_run(self._connection, request))
 
     def declare_dead(self, *members: str) -> DryRun:
+        """Describe what would happen if these members were declared dead."""
         return self._get("declare-dead", members=members)
 
     def release(self, *members: str) -> DryRun:
+        """Describe what deleting the data of these former members would do."""
         return self._get("release", members=members)
 
     def move_out(self, member: str = "") -> DryRun:
+        """Describe the next step of moving the cluster off Mesos, to the external `member`."""
         return self._get("move-out", member=member)
 
     def close_cluster(self) -> DryRun:
+        """Describe how all writes would be stopped, for a move to another site."""
         return self._get("close")
 
     def reopen_cluster(self, *, force: bool = False) -> DryRun:
+        """Describe how writes would be allowed again after `close_cluster`."""
         return self._get("reopen", force=force)
 
     def _get(self, operation: str, **fields: object) -> DryRun:

@@ -12,6 +12,7 @@ class _Uncertain(EtcdMesosError):
 
     @property
     def certain(self) -> bool:
+        """Return False: the failed request may still have changed the cluster."""
         return False
 
 

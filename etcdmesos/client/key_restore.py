@@ -131,8 +131,10 @@ class KeyRestorePlan:
         on_progress: OnProgress | None,
         before_writing: Callable[[int], None] = lambda _: None,
     ) -> RestoredKeys:
+        """Restore the `wanted` keys from the snapshot `database`, and summarize the changes."""
         entries = database.newest(wanted.prefix)
         progress = put_back(entries, self._keys, wanted, notifier(on_progress), before_writing)
+        # A single key was requested (`exact`), but neither side has it.
         if wanted.exact and not progress.seen:
             raise KeyRestoreFailed(
                 f"{key_text(wanted.prefix)} is in neither the backup nor the cluster: check the "

@@ -67,8 +67,10 @@ class Journal:
             self._report(result=f"failed: {str(error) or 'interrupted'}")
 
     def begin(self, revision: int) -> None:
-        """Return when the cluster is backed up at `revision` or later, or no backup can be
-        requested.  Raises KeyRestoreFailed."""
+        """Have the cluster backed up at `revision` or later, before any key is overwritten.
+
+        Only warns if no backup can be requested.  Raises KeyRestoreFailed if the backup fails.
+        """
         try:
             self._back_up(revision)
         except (OperationFailed, NoAnswer, Refused) as error:
@@ -77,11 +79,12 @@ class Journal:
             ) from None
 
     def finish(self, changes: KeyChanges) -> None:
-        """Add the result to the history."""
+        """Add the result of the key restore to the scheduler's event history."""
         put = changes.created.count + changes.overwritten.count
         self._report(result=f"{counted(put, 'key')} put back, {changes.deleted.count} deleted")
 
     def _back_up(self, revision: int) -> None:
+        """Announce the key restore, and wait for a backup with `revision` if one can be taken."""
         if self._without_backup:
             self._report(without_backup=True)
             return
@@ -90,6 +93,8 @@ class Journal:
             self._reporter.warning(f"warning: no backup is taken first: {blocker}")
             self._report(without_backup=True)
             return
+        # Each announcement requests a backup.  Retry if that lacks `revision`, as on a lagging
+        # member.
         for _ in range(ATTEMPTS):
             if not self._report(consequence="no backup is taken first, and no event is recorded"):
                 return
@@ -119,11 +124,14 @@ class Journal:
             time.sleep(POLL_SECONDS)
 
     def _report(self, consequence: str = "no event is recorded", **more: Any) -> bool:
-        """Return whether the scheduler accepted the request.  Only the first failure warns."""
+        """Send the key restore's details to the scheduler, and return whether it accepted them.
+
+        The first failure is a warning that names the `consequence`.  Nothing is sent after it.
+        """
         if self._silent:
             return False
         try:
-            # An older scheduler would reject the field, and take no backup.
+            # An older scheduler would reject the field `exact`, and take no backup.
             if self._exact and self._connection.accepts("restore-keys", "exact"):
                 more["exact"] = True
             self._order = self._connection.submit("restore-keys", {**self._fields, **more}).order

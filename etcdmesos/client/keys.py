@@ -78,7 +78,10 @@ class KeyChanges:
 
 
 def key_changes(progress: Progress) -> dict[str, KeyNames]:
-    """Return the fields of KeyChanges.  A Kind says what had happened to a key, which is undone."""
+    """Convert the progress of a key restore into the fields of KeyChanges.
+
+    A Kind is the change since the backup, which the restore reverses: a DELETED key is created.
+    """
     return {
         "created": KeyNames.of(progress.written[Kind.DELETED]),
         "overwritten": KeyNames.of(progress.written[Kind.CHANGED]),
@@ -137,6 +140,7 @@ def cluster_keys(status: Status, config: KeysConfig) -> KeyClient:
 
 
 def _tls_identity(config: KeysConfig) -> IdentityProvider | None:
+    """Return the TLS identity for etcd: from files, issued with the CA's key, or None."""
     files = config.ca_cert_file, config.cert_file, config.key_file
     if not any(files):
         return None

@@ -95,7 +95,10 @@ def with_folder(connection: Connection, config: RepositoryConfig, url: str) -> R
 def _with_s3_defaults(
     config: RepositoryConfig, backups: Document, prefix: str = ""
 ) -> RepositoryConfig:
-    """Fill in the scheduler's S3 settings.  Older schedulers send none with a `prefix`."""
+    """Fill in unset S3 settings from the scheduler's response `backups`.
+
+    Fields with `prefix` (such as "restore_") are preferred, but older schedulers do not send them.
+    """
 
     def default(name: str) -> str:
         return backups.get(prefix + name) or backups.get(name) or ""
@@ -118,10 +121,12 @@ def locate_source(
         config = with_folder(connection, config, folder)
     if name != LATEST or not config.backup_url or config.framework_name:
         return Location(config), name
+    # `latest` depends on whose backups are meant, so ask the scheduler for its framework.
     status = connection.get("status")
     request = own_backups(status)
     own_folder = (status["backups"] or {}).get("target"), status["cluster_name"]
     if folder or (config.backup_url.rstrip("/"), config.cluster_name) != own_folder:
+        # Outside the cluster's own folder, another framework's backups may be used too.
         request = Request(owner=request.owner, any_owner=True)
     return Location(config, request), name
 
@@ -135,6 +140,7 @@ def split_url(url: str) -> tuple[str, str]:
 
 
 def own_backups(status: Document) -> Request:
-    """Return a request for the backups of the cluster that has this status."""
+    """Return a restore request that selects only the backups of the framework in `status`."""
+    # Without a cluster yet, any framework ID with the same name will do.
     origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
     return Request(origin=origin, owner=status.get("framework_name", ""))

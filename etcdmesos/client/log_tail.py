@@ -28,7 +28,10 @@ def window_end(window: Document) -> float:
 
 
 def await_log(connection: Connection, at: Moment) -> Document:
-    """Return the status once the stored change log reaches `at`, or is not about to."""
+    """Wait until the change log is stored up to `at`, and return the scheduler's status.
+
+    Stop waiting after LOG_WAIT seconds, or if the scheduler is not about to store more.
+    """
     began, reported = time.monotonic(), False
     now = time.time()  # noqa: TID251
     while _is_pending(status := connection.get("status"), at, now):
@@ -47,11 +50,15 @@ def _is_pending(status: Document, at: Moment, now: float) -> bool:
     log = log_of(status)
     if log is None or log["failure"] or not log["windows"] or at.time > now:
         return False
+    # The stored log can grow only while the cluster serves, or writes await their upload.
     return bool(status["serving"] or log["unstored_seconds"]) and not reaches(log, at, now)
 
 
 def reaches(log: Document, at: Moment, now: float) -> bool:
-    """Return whether the stored log has every write up to `at`, or else up to `now`."""
+    """Return whether the stored log's newest period reaches the revision or the time of `at`.
+
+    If `at` has no time, or one in the future, `now` is used.
+    """
     return any(
         0 < at.revision <= newest["last_revision"] or window_end(newest) >= min(at.time or now, now)
         for newest in log["windows"][-1:]

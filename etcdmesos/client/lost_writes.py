@@ -148,15 +148,18 @@ class LostWritesPlan:
         *,
         dry_run: bool,
     ) -> RecoveredWrites:
+        """Write the lost writes to the cluster, after showing them to `before_writing`, if set."""
         progress, changed = Progress(), Names()
         with comparing(self._snapshot, f"the snapshot of {self.member}", REPEAT) as database:
-            due: Iterable[Difference] = self._due(database, changed, progress.skipped)
-            if before_writing is not None and (due := list(due)):
-                trial = write_differences(
-                    due, self._cluster, deepcopy(progress), notifier(None), dry_run=True
+            to_write: Iterable[Difference] = self._due(database, changed, progress.skipped)
+            if before_writing is not None and (to_write := list(to_write)):
+                preview = write_differences(
+                    to_write, self._cluster, deepcopy(progress), notifier(None), dry_run=True
                 )
-                before_writing(KeyChanges(**key_changes(trial)))
-            write_differences(due, self._cluster, progress, notifier(on_progress), dry_run=dry_run)
+                before_writing(KeyChanges(**key_changes(preview)))
+            write_differences(
+                to_write, self._cluster, progress, notifier(on_progress), dry_run=dry_run
+            )
         return RecoveredWrites(**key_changes(progress), changed_since=KeyNames.of(changed))
 
     def _due(self, database: Database, changed: Names, leased: Names) -> Iterator[Difference]:
@@ -170,6 +173,7 @@ class LostWritesPlan:
                 yield lost.difference
 
     def _selected(self, database: Database) -> Iterator[comparison.LostWrite]:
+        """Yield the lost writes in `database` to the chosen keys, or else to the chosen prefix."""
         if self._keys is None:
             yield from self._with_prefix(database, self._prefix)
             return
@@ -184,13 +188,17 @@ class LostWritesPlan:
                 )
 
     def _with_prefix(self, database: Database, prefix: bytes) -> Iterator[comparison.LostWrite]:
+        """Return the former member's writes to keys with `prefix` that the cluster lacks."""
+        # The member has nothing newer than the cluster's starting point.  Keys that it lacks came
+        # from the change log, and must not be mistaken for deletions.
         if database.facts.revision <= self.base_revision:
-            return iter(())  # keys that it lacks came from the change log, and were not deleted
+            return iter(())
         former, current = database.newest(prefix), self._cluster.read_prefix(prefix)
         return comparison.lost_writes(former, current, self.base_revision)
 
 
 def _summary(lost: comparison.LostWrite) -> LostWrite:
+    """Convert a lost write to its public form.  `in_backup` is the former member's entry."""
     entry = lost.difference.in_backup
     return LostWrite(
         key=lost.difference.key,
@@ -202,16 +210,16 @@ def _summary(lost: comparison.LostWrite) -> LostWrite:
 
 
 def _choose_leftover(leftovers: Sequence[Document], member: str) -> Document:
-    """Return the former member with that name, or by default the one with the newest data."""
+    """Pick `member` from the former members (`leftovers`), or else the one with the newest data."""
     if not member:
-        if measured := [leftover for leftover in leftovers if leftover["revision"]]:
-            return max(measured, key=lambda leftover: int(leftover["revision"]))
+        if with_revision := [former for former in leftovers if former["revision"]]:
+            return max(with_revision, key=lambda former: int(former["revision"]))
         lines = ["no former member is known to have writes that this cluster lacks"]
-        lines += [leftover["text"] for leftover in leftovers]
+        lines += [former["text"] for former in leftovers]
         raise NoLostWrites("; ".join(lines), lines)
-    match = next((leftover for leftover in leftovers if leftover["member"] == member), None)
+    match = next((former for former in leftovers if former["member"] == member), None)
     if match is None:
-        known = ", ".join(leftover["member"] for leftover in leftovers) or "none"
+        known = ", ".join(former["member"] for former in leftovers) or "none"
         raise KeyRestoreFailed(
             f"no data is kept for {member:.80}; former members with data: {known}"
         )
@@ -222,7 +230,7 @@ def _choose_leftover(leftovers: Sequence[Document], member: str) -> Document:
 
 @contextmanager
 def _fetch(connection: Connection, leftover: Document, config: KeysConfig) -> Iterator[Path]:
-    """Fetch a former member's snapshot from the backup target, or else from its sandbox."""
+    """Fetch a former member's (`leftover`) snapshot from the backup target, or else its sandbox."""
     member, path = leftover["member"], None
     with ExitStack() as stack:
         if leftover["backup"]:
@@ -234,6 +242,7 @@ def _fetch(connection: Connection, leftover: Document, config: KeysConfig) -> It
 
 
 def _download(connection: Connection, member: str, config: KeysConfig, stack: ExitStack) -> Path:
+    """Download a former member's snapshot via the scheduler, to a file that `stack` deletes."""
     route = f"leftovers/snapshot?{query({'member': member})}"
     try:
         folder = tempfile.TemporaryDirectory(prefix="etcd-mesos-", dir=config.work_dir or None)

@@ -59,11 +59,11 @@ def timed_out(state: str) -> WaitTimeout:
 
 
 def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[Document, Outcome]:
-    """Return the current status, and the function that finds the result of the request `order`.
+    """Return the current status, and a function that gives the result of the request ID `order`.
 
-    The scheduler's history decides when a request has ended.  But an older scheduler returns no
-    `order`, and a history can lose a request in a failover.  Then the function is `fallback`, which
-    has only the status to go by.
+    Normally that function reads the request's entry in the scheduler's history.  But an older
+    scheduler issues no ID, and a failover can lose the entry.  Then the function is `fallback`,
+    which infers the result from the status.
     """
     # Read the status last, so that it shows everything that happened before the request ended.
     entry = None
@@ -75,7 +75,7 @@ def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[D
 
 
 def _result_in_history(entry: Document) -> str | None:
-    """Return the result in a response from /v1/orders, or None.  Raises OperationFailed."""
+    """Return a request's result from /v1/orders, or None while it runs.  Raises OperationFailed."""
     if entry["state"] == "failed":
         raise OperationFailed(entry["result"])
     return str(entry["result"]) if entry["state"] == "succeeded" else None
@@ -84,9 +84,10 @@ def _result_in_history(entry: Document) -> str | None:
 def await_outcome(
     connection: Connection, fallback: Outcome, steps: Steps, deadline: float, order: str = ""
 ) -> str:
-    """Poll until the request `order` has a result, and report each of the `steps` once.
+    """Poll until the request with the ID `order` has a result, and report each step once.
 
-    `poll_order` explains `fallback`.  Raises NoAnswer if no scheduler responds at first.
+    `fallback` infers the result from the status if the scheduler does not know that ID.  Raises
+    NoAnswer if no scheduler responds at first.
     """
     reported, state = set[str](), ""
     while True:

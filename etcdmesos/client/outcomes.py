@@ -37,7 +37,10 @@ def current_step(status: Document) -> list[str]:
 
 
 def steps_during(phase: str) -> Steps:
-    """Describe only the steps in `phase`, because other phases have other operations."""
+    """Return a function that describes the current step, but only during `phase`.
+
+    Other phases have other operations.
+    """
     return lambda status: current_step(status) if status["phase"] == phase else []
 
 
@@ -65,24 +68,24 @@ def defrag_steps(status: Document) -> list[str]:
 
 
 def backed_up(before: Document) -> Outcome:
-    """A backup ends when the count of complete or of failed backups rises."""
-    was = before["backups"]
+    """Return a status check that waits for one more complete or failed backup than `before` has."""
+    backups_before = before["backups"]
 
     def outcome(status: Document) -> str | None:
         _require_same_scheduler(before, status)
-        now = status["backups"]
-        if now["failed"] > was["failed"]:
-            raise OperationFailed(f"the backup failed: {now['failure']}")
-        if now["taken"] == was["taken"]:
+        backups = status["backups"]
+        if backups["failed"] > backups_before["failed"]:
+            raise OperationFailed(f"the backup failed: {backups['failure']}")
+        if backups["taken"] == backups_before["taken"]:
             return None
-        backup = now["newest"]
+        backup = backups["newest"]
         return "{name} is complete: {size} bytes at revision {revision}".format_map(backup)
 
     return outcome
 
 
 def resized(size: int) -> Outcome:
-    """A resize ends when the cluster is healthy with `size` members."""
+    """Return a status check that waits until the cluster is healthy with `size` members."""
 
     def outcome(status: Document) -> str | None:
         if (current := status["cluster_size"]) != size:
@@ -94,10 +97,11 @@ def resized(size: int) -> Outcome:
 
 
 def replaced(name: str) -> Outcome:
-    """A replacement ends when the cluster is healthy without the member `name`."""
+    """Return a status check that waits until the cluster is healthy without the member `name`."""
 
     def outcome(status: Document) -> str | None:
         leaving = {member["name"]: member["leaving"] for member in status["members"]}
+        # The member is still listed, but no longer marked as leaving.
         if not leaving.get(name, "gone"):
             raise OperationFailed(f"{name} stays in the cluster: the replacement was cancelled")
         done = name not in leaving and status["phase"] == "healthy"
@@ -107,7 +111,7 @@ def replaced(name: str) -> Outcome:
 
 
 def restarted(before: Document, name: str) -> Outcome:
-    """A restart ends when the member `name` has a new task, and the cluster is healthy."""
+    """Return a status check that waits for a healthy cluster with a new task for member `name`."""
 
     def task_of(status: Document) -> str:
         return next((str(m["task"]) for m in status["members"] if m["name"] == name), "")
@@ -122,7 +126,7 @@ def restarted(before: Document, name: str) -> Outcome:
 
 
 def rolled_out(members_differ: Callable[[], bool]) -> Outcome:
-    """A rollout succeeds if no member differs from the scheduler's flags when it ends."""
+    """Return a status check that waits for a rollout's end, and fails if members still differ."""
 
     def outcome(status: Document) -> str | None:
         if not _rollout_ended(status):
@@ -137,11 +141,12 @@ def rolled_out(members_differ: Callable[[], bool]) -> Outcome:
 
 
 def rolled_back(status: Document) -> str | None:
-    """The undo of a rollout ends when the cluster is healthy, with no rollout in progress."""
+    """Return a success message once the undo of a rollout has ended, or None until then."""
     return "all members have been rolled back" if _rollout_ended(status) else None
 
 
 def _rollout_ended(status: Document) -> bool:
+    """Return whether the cluster is healthy with no rollout left.  Raise if the rollout stopped."""
     codes = {reason["reason"]: reason["text"] for reason in status["reasons"]}
     if "rollout_stopped" in codes:
         raise OperationFailed(codes["rollout_stopped"])
@@ -149,7 +154,7 @@ def _rollout_ended(status: Document) -> bool:
 
 
 def leader_moved(before: Document) -> Outcome:
-    """A transfer of leadership ends when another member leads."""
+    """Return a status check that waits until etcd's leader differs from the one in `before`."""
     deadline = time.monotonic() + TRANSFER_SECONDS
 
     def outcome(status: Document) -> str | None:
@@ -162,7 +167,7 @@ def leader_moved(before: Document) -> Outcome:
 
 
 def defragmented(before: Document) -> Outcome:
-    """A defragmentation ends when the status shows a new, finished run."""
+    """Return a status check that waits for a finished defragmentation that `before` lacks."""
 
     def outcome(status: Document) -> str | None:
         _require_same_scheduler(before, status)
@@ -177,7 +182,10 @@ def defragmented(before: Document) -> Outcome:
 
 
 def paused(seconds: float) -> Outcome:
-    """A pause begins when the operation in progress has finished."""
+    """Return a status check that waits until a pause of `seconds` (0: unlimited) has begun.
+
+    It begins when the operation in progress has finished.
+    """
     expiry = time.monotonic() + seconds if seconds else math.inf
 
     def outcome(status: Document) -> str | None:
@@ -193,15 +201,16 @@ def paused(seconds: float) -> Outcome:
 
 
 def reseeded(before: Document) -> Outcome:
-    """A reseed ends when it appears in the list of past reseeds."""
-    began = []
+    """Return a status check that waits for a completed reseed that the status `before` lacks."""
+    seen_in_progress = []
 
     def outcome(status: Document) -> str | None:
         if status["reseeds"][-1:] != before["reseeds"][-1:]:
             return str(status["reseeds"][-1]["text"])
         if status["reseed"] is not None:
-            began.append(status["reseed"])
-        elif began or _taken_over(before, status):
+            seen_in_progress.append(status["reseed"])
+        elif seen_in_progress or _taken_over(before, status):
+            # The reseed has vanished without completing, or a new scheduler does not have it.
             raise OperationFailed(f"the reseed was abandoned: {status['why']}")
         return None
 
@@ -215,22 +224,28 @@ def restore_in_progress(status: Document) -> Document | None:
 
 
 def restored(before: Document) -> Outcome:
-    """A restore ends when it appears in the list of past restores.  It may have begun `before`."""
-    began = [before["restore"]] if restore_in_progress(before) else []
-    abandoned: list[str] = []
+    """Return a status check that waits for a completed restore that the status `before` lacks.
+
+    The restore may already be in progress in `before`.
+    """
+    seen_in_progress = [before["restore"]] if restore_in_progress(before) else []
+    abandon_reasons: list[str] = []
 
     def outcome(status: Document) -> str | None:
         if status["restores"][-1:] != before["restores"][-1:]:
             return str(status["restores"][-1]["text"])
         reasons = status["reasons"]
-        abandoned.extend(x["about"]["said"] for x in reasons if x["reason"] == "reseed_abandoned")
+        abandon_reasons.extend(
+            x["about"]["said"] for x in reasons if x["reason"] == "reseed_abandoned"
+        )
         restore = status["restore"]
-        if restore is not None and (began or restore != before["restore"]):
-            began.append(restore)
+        # Ignore an old, failed restore that the status `before` already showed.
+        if restore is not None and (seen_in_progress or restore != before["restore"]):
+            seen_in_progress.append(restore)
             if restore["stage"] == "failed":
                 raise OperationFailed(f"the restore failed: {restore['failure']}")
-        elif began or _taken_over(before, status):
-            why = "".join(f" ({text})" for text in abandoned[-1:])
+        elif seen_in_progress or _taken_over(before, status):
+            why = "".join(f" ({text})" for text in abandon_reasons[-1:])
             raise OperationFailed(
                 f"the restore was abandoned{why}; the cluster is {status['phase']}"
             )
@@ -240,24 +255,25 @@ def restored(before: Document) -> Outcome:
 
 
 def moved_in(status: Document) -> str | None:
-    """A move-in ends when the cluster is healthy without external members."""
-    outside = status["outside"]
-    if outside is not None and outside["stage"] == "out":
+    """Return a success message once the cluster is healthy with all members on Mesos, else None."""
+    migration = status["outside"]
+    if migration is not None and migration["stage"] == "out":
         raise OperationFailed("the move-in was cancelled by etcd-mesos-ctl move-out")
-    if status["phase"] != "healthy" or (outside is not None and outside["stage"]):
+    if status["phase"] != "healthy" or (migration is not None and migration["stage"]):
         return None
-    removed = [member["name"] for member in (outside or {"may_be_stopped": ()})["may_be_stopped"]]
+    removed = [member["name"] for member in (migration or {"may_be_stopped": ()})["may_be_stopped"]]
     advice = f"; you can now stop {', '.join(removed)}" if removed else ""
     return f"all members run on Mesos{advice}"
 
 
 def external_member_added(name: str) -> Outcome:
-    """A step of a move-out ends when the status has the command that starts the member `name`."""
+    """Return a status check that waits for the command that starts the external member `name`."""
     seen = set[str]()
 
     def outcome(status: Document) -> str | None:
         command = (status["outside"] or {"start": ""})["start"]
         names = {member["name"] for member in status["members"]}
+        # An earlier status listed the member, and this one does not.
         if name in seen - names:
             raise OperationFailed(f"{name} was not added: {status['why']}")
         seen.update(names)
@@ -267,16 +283,16 @@ def external_member_added(name: str) -> Outcome:
 
 
 def uninstalled(status: Document) -> str | None:
-    """An uninstall ends when the scheduler reports that the cluster is uninstalled."""
+    """Return the scheduler's message once the cluster is uninstalled, or None until then."""
     return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
 
 
 def _taken_over(before: Document, status: Document) -> bool:
-    """Return whether another scheduler is active.  It continues only what its status shows."""
+    """Return whether another scheduler has become active since the status `before`."""
     return bool(status["epoch"] != before["epoch"])
 
 
 def _require_same_scheduler(before: Document, status: Document) -> None:
-    """An operation that is not stored in the record stops when its scheduler exits."""
+    """Raise OperationFailed after a scheduler failover, which drops operations kept in memory."""
     if _taken_over(before, status):
         raise OperationFailed("another scheduler has taken over: run the command again")

@@ -36,7 +36,7 @@ At = int | datetime | str | moments.ParsedMoment
 
 
 def parse_moment(at: At | None) -> moments.ParsedMoment | None:
-    """Resolve `at` now.  A time without a zone is local time.  Raises BadUsage."""
+    """Parse a revision or a time, which is local if it has no zone.  Raises BadUsage."""
     if at is None or isinstance(at, moments.ParsedMoment):
         return at
     try:
@@ -79,7 +79,8 @@ class Folder:
     def plan(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Plan:
         """Plan the restore of `source`.  Raises NoSuchBackup and DamagedBackup.
 
-        Without a moment or `snapshot_alone`, the newest backup is extended to the end of the log.
+        Without a moment or `snapshot_alone`, the whole change log is replayed onto the newest
+        backup.  `living` means that the restore goes into a running cluster.
         """
         request = evolve(
             self.request, source=source, with_log=not snapshot_alone, into_running_cluster=living
@@ -99,9 +100,10 @@ def open_repository(config: RepositoryConfig) -> BackupRepository:
 
 
 def open_folder(connection: Connection, location: Location, at: Moment | None) -> Folder:
-    """Read the folder's catalogue, if possible after the change log has reached `at`.
+    """List the backups at `location`, and warn if writes up to `at` are not stored yet.
 
-    Only the scheduler knows whether anything was written since the last segment.
+    Without a backup URL, ask the scheduler, and wait for its change log to reach `at`.  Only the
+    scheduler knows whether anything was written since the last stored segment.
     """
     config, now = with_target(connection, location.config), time.time()  # noqa: TID251
     status: Document = {}
@@ -178,7 +180,11 @@ def select(
     snapshot_alone: bool = False,
     living: bool = False,
 ) -> Selection:
-    """Find the backup `name` at the moment `at`, and report the choice.  Raises EtcdMesosError."""
+    """Find the backup `name` at the moment `at`, and report the choice.  Raises EtcdMesosError.
+
+    `snapshot_alone` skips the change log unless `at` is set.  `living` means that the restore goes
+    into a running cluster.
+    """
     source = source_named(name, report_moment(connection.reporter, at))
     folder = open_folder(connection, location, source.at)
     plan = folder.plan(source, snapshot_alone=snapshot_alone, living=living)

@@ -52,7 +52,7 @@ class RestoreRequest:
 
 
 def require_support(connection: Connection, request: RestoreRequest) -> None:
-    """Raise Refused if the scheduler is too old.  Its dry run would describe another restore."""
+    """Raise Refused if the scheduler is too old for an option, which its dry run would ignore."""
     if request.without_leased and not connection.accepts("restore", "without_leased"):
         raise Refused("this scheduler is too old for -without-leased: upgrade it")
     if request.at and not connection.accepts("restore", "at"):
@@ -105,10 +105,12 @@ class Restore(Operation):
         )
 
     def _chosen(self, status: Document) -> str | None:
+        """Save and describe the revision that the scheduler chose.  Return None until it has."""
         restore = status["restore"] or {}
         if restore.get("stage") == "failed" and restore["source"].endswith(f" at {self._at}"):
             raise OperationFailed(restore["failure"])
         if self._restored(status) is not None:
+            # The restore has finished already, so take the choice from the list of past ones.
             last = status["restores"][-1]
             restore = {**last, "backup": last["source"], "as_of": last["taken_at"]}
         elif not restore.get("revision") or restore == self._before["restore"]:
@@ -119,6 +121,7 @@ class Restore(Operation):
 
 
 def _failed_attempts(status: Document) -> list[str]:
+    """Return a progress line if the scheduler failed to choose a backup, and will try again."""
     restore = status["restore"] or {}
     retried = restore.get("stage") == "choosing" and restore.get("failure")
     return [f"the scheduler will try again: {restore['failure']}"] if retried else []
@@ -157,6 +160,7 @@ def _matches(request: RestoreRequest, running: Document) -> bool:
     if request.at:
         at = request.at.moment
         chosen = (f"revision {running.get('revision')}", running.get("as_of"))
+        # The moment may be the one that was requested, or the revision or time chosen for it.
         if not source.endswith(f" at {at}") and str(at) not in chosen:
             return False
         source = source.removesuffix(f" at {at}")
@@ -177,6 +181,7 @@ def dry_run(connection: Connection, request: RestoreRequest) -> Document:
     """Return the scheduler's dry run, with the leased keys if the cluster is running."""
     require_support(connection, request)
     result = connection.dry_run("restore", request.fields())
+    # `over_living` means that the restore replaces a running cluster.
     if result["refused"] or not result.get("over_living", request.over_living):
         return result
     try:

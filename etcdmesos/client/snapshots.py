@@ -55,6 +55,7 @@ def _fetch(
     at: ParsedMoment | None,
     cleanup: ExitStack,
 ) -> Path:
+    """Download the backup `source`, as of `at` if set, to a file that `cleanup` deletes."""
     location, name = locate_source(connection, config, source)
     selection = select(connection, location, name, at, snapshot_alone=True, living=True)
     plan = selection.plan
@@ -69,10 +70,11 @@ def local_path(source: str, *, at_moment: bool) -> Path | None:
     """Return the file that `source` names, or None if it means a backup in a cluster's folder."""
     if not source.startswith("file://"):
         return None
-    path, last = file_url_path(source.removeprefix("file://")), source.rpartition("/")[2]
+    path, file_name = file_url_path(source.removeprefix("file://")), source.rpartition("/")[2]
+    # To reach a moment, a backup with a manifest is used with the change log in its folder.
     if at_moment and is_backup_name(path.stem) and path.with_suffix(MANIFEST_SUFFIX).exists():
         return None
-    return path if path.exists() or not (last == LATEST or is_backup_name(last)) else None
+    return path if path.exists() or not (file_name == LATEST or is_backup_name(file_name)) else None
 
 
 @contextmanager

@@ -70,7 +70,7 @@ class Status:
 
     @property
     def healthy(self) -> bool:
-        """Whether the cluster is complete, open and not corrupt, with no operation in progress."""
+        """Whether the cluster is full-sized, writable and not corrupt, and no operation runs."""
         status = self.document
         complete = len(status["members"]) == status["cluster_size"]
         sound = all(finding["name"] not in ("corrupt", "closed") for finding in status["findings"])

@@ -90,6 +90,7 @@ class ZooKeeperSchedulers:
         return ""
 
     def _read(self) -> list[str]:
+        """Return the admin addresses in the schedulers' election znodes, the leader's first."""
         folder = f"{self._folder()}/{ELECTION}"
         nodes = sorted(self._children(folder), key=lambda name: name.rpartition("-")[2])
         registered = [address for node in nodes if (address := self._address(f"{folder}/{node}"))]

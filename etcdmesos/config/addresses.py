@@ -61,7 +61,7 @@ def loopback_warnings(configured: str, address: str, resolved: str) -> list[str]
 
 
 def _own_address(config: SchedulerConfig, detector: MasterDetector) -> str:
-    """The address from which this machine reaches the master or, if there is none, ZooKeeper."""
+    """Return the local address that routes to the Mesos master or, without one, to ZooKeeper."""
     if not isinstance(detector, ZooKeeperMaster):
         return address_towards(str(detector.leading()))
     if master := detector.wait(FIRST_MASTER):

@@ -48,7 +48,10 @@ class BackupSetup:
 
     @classmethod
     def read(cls, config: SchedulerConfig, task_user: str, open_target: OpenTarget | None) -> Self:
-        """`open_target` replaces the target at `backup_url`.  Raises BadUsage."""
+        """Read the backup credentials and keys that `config` names.  Raises BadUsage.
+
+        `open_target`, if set, replaces the target at `backup_url`.
+        """
         url = CUSTOM_TARGET if open_target else ""
         if access := target_access(config):
             url = str(access.url)
@@ -66,7 +69,7 @@ class BackupSetup:
             settings=backup_settings(config, url, public, _proxies(os.environ)) if url else None,
             restore=restore_settings(config, url),
             public_keys=public,
-            # The operator reads this advice in another program.
+            # etcd-mesos-ctl shows this advice, so it must say that the flag is the scheduler's.
             private_keys=evolve(private, advice=f"start the scheduler with -{PRIVATE_KEY_FILE}"),
         )
 
@@ -93,6 +96,7 @@ def _public_keys(config: SchedulerConfig) -> tuple[str, ...]:
 
 
 def _decrypts(private: Sequence[str], public: Sequence[str]) -> bool:
+    """Return whether one of the `private` keys belongs to one of the `public` keys."""
     return any(age.public_key_of(key) in public for key in private)
 
 
@@ -156,11 +160,12 @@ def _at_moment(restore: RestoreSettings, text: str) -> RestoreSettings:
     if not text or restore.source is None:
         return restore
     try:
-        typed = moments.parse_moment(text)
+        parsed = moments.parse_moment(text)
     except moments.ClockChange as error:
-        # That depends on the day, and must not keep an existing cluster's scheduler from starting.
+        # A daylight saving change affects this local time.  That depends on the day, so refuse only
+        # the restore, and let an existing cluster's scheduler start.
         source = evolve(restore.source, at=error.near)
         return evolve(restore, source=source, refusal=f"-restore-at: {error}")
     except ValueError as error:
         raise BadUsage(f"-restore-at: {error}") from None
-    return evolve(restore, source=evolve(restore.source, at=typed.moment), meaning=typed.meaning)
+    return evolve(restore, source=evolve(restore.source, at=parsed.moment), meaning=parsed.meaning)

@@ -49,7 +49,7 @@ class Certificates:
 
     @classmethod
     def read(cls, config: SchedulerConfig) -> Self:
-        """Read the CA and the files for an adoption.  Raises BadUsage and Unavailable."""
+        """Read the CA, and the TLS files for external members.  Raises BadUsage and Unavailable."""
         if not config.ca_cert_file:
             return cls(external_tls_identity=_external_identity(config, None))
         from etcdmesos.adapters.certificates import authority as ca
@@ -107,7 +107,10 @@ def _check_member_certificates(config: SchedulerConfig, authority: Authority) ->
 def _external_identity(
     config: SchedulerConfig, own_identity: IdentityProvider | None
 ) -> IdentityProvider | None:
-    """Return the identity in the -adopt-… files, completed by the scheduler's own."""
+    """Return the TLS identity for members outside Mesos, from the -adopt-… files.
+
+    Without -adopt-cert-file, it uses the scheduler's own certificate.
+    """
     files = tls_files("adopt", config.adopt_ca_file, config.adopt_cert_file, config.adopt_key_file)
     from_files = identity_from_files(*files, keep_valid=True) if files else None
     if own_identity is None or config.adopt_cert_file:

@@ -91,7 +91,7 @@ def framework_name(cluster_name: str, chosen: str = "") -> str:
 
 
 def _check_name(flag: str, name: str) -> None:
-    """A name becomes part of paths, addresses and etcd's flags.  Raises BadUsage."""
+    """Raise BadUsage unless `name` is safe to use in paths, addresses and etcd's flags."""
     if not NAME.fullmatch(name):
         raise BadUsage(f"-{flag}={name[:LONGEST_NAME]}: use letters, digits, '.', '-' and '_'")
     if len(name) > LONGEST_NAME:

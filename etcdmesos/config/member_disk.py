@@ -26,7 +26,7 @@ class Quota(NamedTuple):
     """See `Settings.earlier_quota_bytes`."""
 
     def warnings(self) -> list[str]:
-        """A disk without room for a reseed is allowed, because agents may not enforce its size."""
+        """Warn if a reseed may not fit on the disk.  It is no error: agents may not limit it."""
         if self.size <= self.disk.largest_database:
             return []
         warning = (
@@ -48,17 +48,19 @@ def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[s
     disk = DiskBudget.of(sandbox, volume, options)
     if chosen is not None:
         return Quota(disk, _parse_quota(chosen, disk.size // 4, disk.flag))
+    # By default, leave room for a reseed, but never exceed the default of earlier releases.
     earlier = _earlier_default(disk)
     return Quota(disk, min(earlier, max(disk.largest_database, _SMALL_QUOTA)), earlier)
 
 
 def _earlier_default(disk: DiskBudget) -> int:
-    """The default of earlier versions, which is still the upper bound."""
-    empty = (128 if disk.is_volume else 200) * MEBIBYTE
-    return min(ETCD_DEFAULT_QUOTA, disk.size // 4, (disk.size - empty) // 3)
+    """Return the default etcd quota of earlier releases, which caps the current default."""
+    empty_member_bytes = (128 if disk.is_volume else 200) * MEBIBYTE
+    return min(ETCD_DEFAULT_QUOTA, disk.size // 4, (disk.size - empty_member_bytes) // 3)
 
 
 def _check(flag: str, mebibytes: float, needed: int) -> None:
+    """Raise BadUsage if the disk size in `flag` is less than `needed` bytes."""
     if mebibytes < (least := needed // MEBIBYTE):
         raise BadUsage(
             f"{flag}={mebibytes:g}MB is too small for an empty member: set at least {least}MB"
@@ -66,6 +68,7 @@ def _check(flag: str, mebibytes: float, needed: int) -> None:
 
 
 def _parse_quota(value: str, most: int, flag: str) -> int:
+    """Parse etcd's quota, up to `most` bytes.  `flag` sets the disk size that limits it."""
     try:
         chosen = units.size(value, "b")
     except ValueError:

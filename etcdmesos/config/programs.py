@@ -32,7 +32,7 @@ class ProgramSet:
 
     @property
     def restorer_name(self) -> str:
-        """A restore tool with any other file name than etcdctl is taken to be etcdutl."""
+        """Return the restore tool's name.  Any file not named etcdctl is taken to be etcdutl."""
         return "etcdctl" if self.restorer and self.restorer.name == "etcdctl" else "etcdutl"
 
 
@@ -75,6 +75,7 @@ def own_folder() -> Path:
 def _try_etcd(
     config: SchedulerConfig, certificates: Certificates, etcd: Path, version: tuple[int, ...]
 ) -> None:
+    """Test on this machine that etcd accepts the members' options, and log any warnings."""
     options = etcd_options(config)
     derived = etcd_trial.MemberSettings(
         memory=int(config.sandbox_mem_limit * MEBIBYTE),

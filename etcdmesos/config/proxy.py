@@ -63,7 +63,7 @@ class ProxyConfig(MasterConfig):
 
     @property
     def front_kind(self) -> FrontKind | None:
-        """The front that the user chose, or None if the proxy chooses."""
+        """The kind of server for clients that -front selects, or None if the proxy chooses."""
         return FrontKind(self.front) if self.front else None
 
 
@@ -92,7 +92,7 @@ def _check_admin_urls(urls: Sequence[str]) -> None:
 
 def _check_tls_settings(config: ProxyConfig) -> None:
     files = (config.ca_cert_file, config.cert_file, config.key_file)
-    # The tcp front can use the CA alone, for schedulers with -admin-tls.
+    # With -front=tcp, the CA alone is allowed: it verifies schedulers that use -admin-tls.
     if not any(files[1:] if config.front_kind is FrontKind.TCP else files):
         return
     if not all(files):
@@ -129,13 +129,14 @@ def _check_for_etcd(flag: str, path: str) -> None:
 
 
 def find_etcd(config: ProxyConfig) -> Path | None:
-    """Return the binary that runs the front, or None for the tcp front.  Raises BadUsage."""
+    """Return the etcd binary to run as a proxy, or None to forward plain TCP.  Raises BadUsage."""
     if config.front_kind is FrontKind.TCP:
         return None
     beside = Path(sys.argv[0]).resolve().parent
     try:
         return programs.find_binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
     except BadUsage as error:
+        # Fall back on TCP forwarding only if no flag has asked for etcd.
         if config.front or config.etcd_bin:
             raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
         return None
@@ -155,7 +156,10 @@ def cluster_finder(
     etcd: Path | None,
     report_headers: Callable[[], Mapping[str, str]] = dict,
 ) -> ClusterFinder:
-    """Return the proxy's finder, which the caller must close.  `etcd` is from `find_etcd`."""
+    """Build the object that looks up the cluster's members.  The caller must close it.
+
+    `etcd` is the binary that serves clients, or None if the proxy forwards TCP itself.
+    """
     return ClusterFinder(
         Wanted(
             cluster_name=config.cluster_name,

@@ -141,7 +141,7 @@ class SchedulerConfig(TargetConfig, MasterConfig):
 
 
 def run_mode(config: SchedulerConfig) -> RunMode:
-    """Return what the scheduler is started for."""
+    """Return whether to run the cluster, or to do a one-time task such as -uninstall."""
     if config.uninstall:
         return RunMode.UNINSTALL
     if config.forget_cluster:
@@ -160,26 +160,29 @@ def etcd_options(config: SchedulerConfig) -> EtcdOptions:
 
 
 def failover_timeout(config: SchedulerConfig) -> float:
-    """Return how long Mesos keeps the cluster without a scheduler: at least what a takeover needs.
+    """Return how long Mesos keeps the cluster without a scheduler: at least one failover's time.
 
-    A lower value is not rejected.  After an upgrade the scheduler would not start, and Mesos would
-    kill the cluster.
+    A lower setting is raised, not rejected.  Otherwise an upgraded scheduler would refuse to start,
+    and Mesos would kill the cluster.
     """
     return max(config.failover_timeout_seconds, config.zk_session_timeout_seconds + TAKEOVER)
 
 
 def certificate_lifetime(config: SchedulerConfig) -> float:
-    """Return how long members' certificates are valid.
+    """Return how long members' certificates are valid: at least twice the failover timeout.
 
-    The two thirds that remain at a renewal must outlast the time without a scheduler.
+    Only a scheduler renews them, after a third of their lifetime.  The rest must outlast its
+    absence.
     """
     return max(config.certificate_lifetime, 2 * failover_timeout(config))
 
 
 def reseed_timeout(config: SchedulerConfig) -> float:
-    """Return how long the quorum must be lost before a reseed: longer than elections may take."""
-    election = etcd_trial.int_option(etcd_options(config).arguments, "election-timeout") / 1000
-    return max(config.reseed_timeout, ELECTIONS * election)
+    """Return how long the quorum must be lost before a reseed: at least several etcd elections."""
+    election_seconds = (
+        etcd_trial.int_option(etcd_options(config).arguments, "election-timeout") / 1000
+    )
+    return max(config.reseed_timeout, ELECTIONS * election_seconds)
 
 
 # Checks, which raise BadUsage
@@ -266,6 +269,7 @@ def _check_addresses(config: SchedulerConfig) -> None:
 
 
 def _is_host(address: str) -> bool:
+    """Return whether `address` is a domain name, or an IP address other than a wildcard."""
     host = address.removeprefix("[").removesuffix("]")
     try:
         return not ipaddress.ip_address(host).is_unspecified
@@ -274,6 +278,7 @@ def _is_host(address: str) -> bool:
 
 
 def _check_manual_task(config: SchedulerConfig) -> None:
+    """Raise BadUsage if several one-time tasks are requested, or one names another cluster."""
     for flag, name in (("uninstall", config.uninstall), ("forget-cluster", config.forget_cluster)):
         if name and name != config.cluster_name:
             raise BadUsage(

@@ -71,9 +71,9 @@ class SchedulerSetup:
 
     @classmethod
     def read(cls, config: SchedulerConfig, open_target: OpenTarget | None = None) -> Self:
-        """Find every mistake that shows without starting a program or opening a connection.
+        """Read and check the secrets, certificates and keys that `config` names.
 
-        Raises BadUsage and Unavailable.
+        This starts no program and opens no connection.  Raises BadUsage and Unavailable.
         """
         master, task_user = MasterAccess.read(config), config.mesos_user or _current_user()
         return cls(

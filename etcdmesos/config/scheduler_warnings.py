@@ -36,6 +36,7 @@ def _about_size(size: int | None) -> Iterator[str]:
 
 
 def _about_raised_values(config: SchedulerConfig) -> Iterator[str]:
+    """Yield a warning for each duration that is raised to its safe minimum."""
     chosen, used = config.failover_timeout_seconds, failover_timeout(config)
     if chosen < used:
         yield (
@@ -63,6 +64,7 @@ def _about_raised_values(config: SchedulerConfig) -> Iterator[str]:
 
 
 def _about_record(config: SchedulerConfig) -> Iterator[str]:
+    """Yield a warning if the scheduler's state (the record) is unprotected or only in memory."""
     url = zookeeper_url("zk-framework-persist", config.zk_framework_persist)
     if url is not None and not (url.user or config.zk_authentication_file):
         yield (

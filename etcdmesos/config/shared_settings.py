@@ -14,7 +14,10 @@ _LOCAL = ("address", "_port", "_dir", "_bin", "_weburi", "master", "_persist")
 
 
 def shared_settings(config: SchedulerConfig, settings: Settings) -> dict[str, str]:
-    """Return the values by flag name.  Anybody may read them, so a file is only "(set)"."""
+    """Return the settings that all of a cluster's schedulers should agree on, by flag name.
+
+    They are published, so a file's path is replaced with "(set)".
+    """
     values = {
         name: "(set)" if value and name.endswith("_file") else value
         for name, value in asdict(config, recurse=False).items()
@@ -33,6 +36,7 @@ def shared_settings(config: SchedulerConfig, settings: Settings) -> dict[str, st
 
 
 def _text(value: object) -> str:
+    """Format a setting as it would be written in a flag."""
     match value:
         case None:
             return ""

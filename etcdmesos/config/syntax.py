@@ -23,7 +23,7 @@ _LONGEST = 2**63 / 1e9
 
 
 def auto_compaction(text: str) -> str:
-    """How long etcd keeps history, as etcd reads it: hours, a Go duration, or "0" for ever."""
+    """Convert how long etcd keeps history to its syntax: hours, a Go duration, or "0" (forever)."""
     if not text:
         return ""
     try:
@@ -38,20 +38,20 @@ def auto_compaction(text: str) -> str:
 
 
 def constraints(text: str) -> str:
-    """Placement constraints, in Marathon's syntax."""
+    """Validate placement constraints in Marathon's syntax, and return them unchanged."""
     parse_constraints(text)
     return text
 
 
 def role(text: str) -> str:
-    """A Mesos role."""
+    """Validate the name of a Mesos role, and return it unchanged."""
     if error := role_error(text):
         raise ValueError(error)
     return text
 
 
 def domain(text: str) -> str:
-    """A DNS domain."""
+    """Validate a DNS domain, and return it in lower case."""
     if not DOMAIN.fullmatch(text):
         raise ValueError(
             f"'{text:.80}' must be a domain name that contains only letters, digits, '-' and '.'"
@@ -60,27 +60,27 @@ def domain(text: str) -> str:
 
 
 def retention(text: str) -> str:
-    """Which backups are kept."""
+    """Validate the value of -backup-keep, and return it unchanged."""
     Keep.parse(text)
     return text
 
 
 def backup_name(text: str) -> str:
-    """The name of a backup."""
+    """Validate a backup's name, and return it unchanged."""
     if not is_backup_name(text):
         raise ValueError("must name backups: copy the value from etcd-mesos-ctl status")
     return text
 
 
 def client_url(text: str) -> str:
-    """The client URL of an etcd member."""
+    """Validate an etcd member's client URL, and return it without a trailing slash."""
     url = text.rstrip("/")
     parse_etcd_url(url)
     return url
 
 
 def adoption_blocker(text: str) -> str:
-    """A blocker of an adoption that the operator may accept."""
+    """Validate a value of -adopt-accept: a check to waive when taking over an external cluster."""
     if text not in ADOPT_ACCEPT_VALUES:
         raise ValueError(
             f"must be one or more of {', '.join(ADOPT_ACCEPT_VALUES)}, comma separated"

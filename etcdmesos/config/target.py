@@ -68,7 +68,8 @@ def source_access(config: TargetConfig, folder: str) -> tuple[Access, str]:
     """
     parent, _, cluster = folder.rpartition("/")
     url, own_url = TargetUrl.parse(parent), target_url(config)
-    credentials: Side | None = None  # they are never sent to another host than theirs
+    # Choose which credentials file to use.  That for backups is never sent to another host.
+    credentials: Side | None = None
     if config.restore_credentials_file:
         credentials = "restore"
     elif own_url is None or own_url.may_share_credentials(url):
@@ -96,7 +97,7 @@ def s3_settings(config: TargetConfig, side: Side) -> S3Settings:
 
 
 def _host_of(endpoint: str, flag: str) -> str:
-    """Raises BadUsage."""
+    """Return the host in an S3 endpoint's URL, or raise BadUsage that names `flag`."""
     with contextlib.suppress(ValueError):
         parts = urlsplit(endpoint)
         if parts.scheme in ("http", "https") and parts.hostname and "@" not in parts.netloc:
@@ -105,7 +106,10 @@ def _host_of(endpoint: str, flag: str) -> str:
 
 
 def _access(config: TargetConfig, url: TargetUrl, side: Side, credentials: Side | None) -> Access:
-    """Return access to `url` with the S3 settings of `side`, and the file of `credentials`."""
+    """Read the credentials and S3 settings for the backups at `url`.  Raises BadUsage.
+
+    `side` selects the -backup-… or -restore-… flags for S3, and `credentials` does so for the file.
+    """
     s3 = s3_settings(config, side)
     virtual = url.scheme == "s3" and s3["s3_addressing"] == VIRTUAL
     if virtual and not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", url.host):

@@ -25,7 +25,10 @@ class Adapter(Protocol):
 def attach(
     runtime: Runtime[Any, Any], adapter: Adapter | None, *built_in: CommandPort[Command]
 ) -> None:
-    """Attach the `built_in` ports to `runtime`, with the port of `adapter` in front of them."""
+    """Attach the `built_in` command handlers (ports) to `runtime`, or close them on an error.
+
+    The optional `adapter` creates a custom port, which takes precedence for its commands.
+    """
     port = default = _Router(*built_in)
     with ExitStack() as on_error:
         on_error.callback(lambda: port.close())

@@ -42,7 +42,7 @@ class Daemon(ABC):
         """Return the event that asks the controller to exit."""
 
     def _finish(self, outcome: Exit) -> Exit:
-        """Return the daemon's outcome, given the controller's.  The resources are still open."""
+        """Let a subclass clean up or change the exit status, while its resources are still open."""
         return outcome
 
     def _report_ready(self) -> None:
@@ -103,10 +103,12 @@ class Daemon(ABC):
             raise failure
 
     def _claim(self) -> None:
+        """Mark the daemon as started.  Raise if it already was, because it can run only once."""
         if not self._used.acquire(blocking=False):
             raise RuntimeError(f"this {type(self).__name__} was already started: create a new one")
 
     def _run(self) -> None:
+        """Start the daemon, run it until it exits, and store its message or error for `wait`."""
         try:
             with ExitStack() as resources:
                 self._runtime = runtime = self._start(resources)
@@ -122,7 +124,10 @@ class Daemon(ABC):
             self._outcome.set_result(outcome.reason)
 
     def _post_stop_events(self) -> None:
-        """Takes no lock, because a signal handler may interrupt it."""
+        """Forward queued stop requests to the runtime, if it has started.
+
+        This takes no lock, because a signal handler may interrupt it.
+        """
         with suppress(IndexError):
             while self._runtime is not None:
                 self._runtime.post(self._stop_events.popleft())

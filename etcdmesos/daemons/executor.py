@@ -73,6 +73,7 @@ class Executor(Daemon):
         return runtime
 
     def _attach_ports(self, runtime: Runtime[Model, ExecutorRecord], resources: ExitStack) -> None:
+        """Attach the command handlers (ports) for TLS, etcd, the agent, reseeds and backups."""
         post, sandbox, binary = runtime.post, self.sandbox, self._config.etcd_bin
         member = MemberIdentity(post, sandbox=sandbox, at_once=self._config.tls)
         resources.callback(member.forget_key)

@@ -123,6 +123,7 @@ def _health_to_report(context: Context) -> bool | None:
     """Return whether the member is healthy, or None if it has neither served nor failed yet."""
     model = context.model
     etcd = model.etcd
+    # `held` means that etcd is kept stopped for a reseed.
     if model.record.held is not None or model.outage is not None:
         return False
     if not model.has_ever_served:
@@ -237,6 +238,7 @@ def _update_uuid(model: Model, task_id: str, number: int) -> str:
 
 def _is_loading(model: Model) -> bool:
     """Return whether an etcd that has served before is restarting and has not responded yet."""
+    # etcd stays down while it is stopped for a reseed, the task is ending, or it cannot run.
     stays_down = model.record.held or model.final_status or model.outage
     has_responded = model.etcd.health is not None
     return model.has_ever_served and not has_responded and not stays_down

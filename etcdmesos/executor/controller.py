@@ -55,7 +55,7 @@ from etcdmesos.statemachine.step import Event, Step
 
 
 def task_is_valid(context: Context) -> bool:
-    """Return whether the launched task describes a member, and its epoch is not outdated."""
+    """Return whether the launched task describes a member, and is not from a replaced scheduler."""
     return not launch_blocker(context)
 
 
@@ -129,7 +129,7 @@ def etcd_stopped_and_data_idle(context: Context) -> bool:
 
 
 def must_not_run(context: Context) -> bool:
-    """Return whether a reseed holds the member or is being undone, or a restore is awaited."""
+    """Return whether etcd must stay stopped for a reseed, its rollback, or a pending restore."""
     return etcd_must_not_run(context.model)
 
 
@@ -152,12 +152,14 @@ def may_run(context: Context) -> bool:
 
 
 def hold_complete(context: Context) -> bool:
-    """Return whether etcd is stopped for a reseed, any seed is undone, and the raft log is read."""
+    """Return whether etcd is stopped for a reseed, on its own data, and its raft log was read."""
     model = context.model
     is_held = model.record.held is not None
-    must_undo_seed = model.reseed.undo
+    must_move_data_back = model.reseed.undo
     log_was_read = model.reseed.log_end is not None
-    return is_held and etcd_stopped_and_data_idle(context) and not must_undo_seed and log_was_read
+    return (
+        is_held and etcd_stopped_and_data_idle(context) and not must_move_data_back and log_was_read
+    )
 
 
 def snapshot_work_requested(context: Context) -> bool:
@@ -169,7 +171,7 @@ def snapshot_work_requested(context: Context) -> bool:
 
 
 def snapshot_work_finished(context: Context) -> bool:
-    """Return whether the work on a held member's snapshot has finished, successfully or not."""
+    """Return whether the stopped member has finished making a snapshot for a reseed, or failed."""
     return not (snapshot_work_requested(context) or context.model.under_way(*DATA_OPERATIONS))
 
 
@@ -179,12 +181,12 @@ def seed_requested(context: Context) -> bool:
 
 
 def seed_cancelled(context: Context) -> bool:
-    """Return whether a later command has cancelled the Seed command."""
+    """Return whether the request to start a new cluster from this member (Seed) was cancelled."""
     return context.model.reseed.seed is None
 
 
 def restore_failed(context: Context) -> bool:
-    """Return whether the event reports that restoring the seed failed."""
+    """Return whether the event reports a failure to restore the snapshot for a new cluster."""
     event = context.event
     return isinstance(event, CommandFailed) and isinstance(event.command, RestoreSeed)
 
@@ -248,7 +250,10 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
 
 
 def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
-    """Raise InvariantBroken if the step violates a reseed's hold, or touches data that is busy."""
+    """Raise InvariantBroken if the step would start etcd, or touch its data, at an unsafe time.
+
+    A member is "held" while etcd must stay stopped for a reseed.
+    """
     model = step.model
     if starts_etcd and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
@@ -267,10 +272,10 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
 
 
 def _check_seed(model: Model, command: RestoreSeed) -> None:
-    """Raise InvariantBroken unless the member's data may be replaced by this snapshot.
+    """Raise InvariantBroken unless this snapshot (the seed) may replace the member's data.
 
-    etcd must be held (kept stopped), and the saved record must already announce this seed.  The
-    scheduler must have requested the seed and chosen the snapshot.
+    etcd must be held (kept stopped), and the executor's saved record must already name this reseed.
+    The scheduler must have requested the restore and chosen the snapshot.
     """
     record = model.record
     chosen = model.reseed.find_snapshot(command.sha256)

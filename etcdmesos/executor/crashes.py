@@ -100,7 +100,7 @@ def retire_member_without_data(context: Context) -> Context:
 
 
 def _keep_down_permanently(context: Context, down: Down, reason: str) -> Context:
-    """Record that etcd has exited, with an outage that prevents any restart."""
+    """Record that etcd has exited, and why it must never be restarted."""
     return mark_etcd_exited(context).update(
         outage=Outage(down=down, reason=reason), log_message=reason
     )

@@ -46,7 +46,7 @@ def aside_path(model: Model, generation: int) -> str:
 
 
 def etcd_must_not_run(model: Model) -> bool:
-    """Return whether a reseed holds the member or is being undone, or a restore is awaited."""
+    """Return whether etcd must stay stopped for a reseed, its rollback, or a pending restore."""
     awaits_restore = model.spec is not None and model.spec.restores
     return model.record.held is not None or model.reseed.undo or awaits_restore
 
@@ -59,8 +59,8 @@ def begin_holding(context: Context) -> Context:
     (server/storage/wal: `MustSync`), and a kill loses that index.  Without a snapshot, the index is
     the only proof that the last writes are committed.
 
-    So etcd is killed at once only if there is a snapshot, if the scheduler needs no copy of the
-    data (`at_once`), or if a seed is being undone.
+    So etcd is killed at once only if there is a snapshot, if an abandoned reseed is being rolled
+    back (`undo`), or if the scheduler does not need this member's data (`at_once`).
     """
     model = context.model
     reseed = model.reseed
@@ -94,7 +94,10 @@ def handle_unreadable_log(context: Context, reason: str) -> Context:
 
 
 def handle_seed_undone(context: Context, command: PutBack) -> Context:
-    """Restore the member's earlier state in the model, now that its original data is back."""
+    """Reset the model after an abandoned reseed, now that the member's original data is back.
+
+    The seed is the restored snapshot that had replaced that data.
+    """
     reseed = context.model.reseed
     # `kept` lists the files that reseeds left.  The original data is no longer set aside, and
     # old failed seeds were deleted.  This seed's data is listed only if etcd has run on it.
@@ -118,7 +121,10 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
 
 
 def handle_undo_failure(context: Context, reason: str) -> Context:
-    """Record that a seed could not be undone.  etcd stays down, and the next command retries."""
+    """Record that the member's original data could not be moved back after an abandoned reseed.
+
+    etcd stays down, and the scheduler's next reseed command causes a retry.
+    """
     message = f"the data cannot be moved back: {reason}"
     return context.with_reseed(undo_failed=True, failed="hold", reason=message).update(
         log_message=message
@@ -126,11 +132,11 @@ def handle_undo_failure(context: Context, reason: str) -> Context:
 
 
 def end_hold(context: Context) -> Context:
-    """Let etcd start again after it was held for a reseed, and forget its earlier crashes."""
+    """Let etcd start again after it was kept stopped for a reseed, and forget earlier crashes."""
     reseed = context.model.reseed
     outage = context.model.outage
-    # After a Release command, the reseed attempt is over and its snapshot is not needed.  A hold
-    # also ends if it could not be saved.  The attempt then continues, and keeps its snapshot.
+    # After a Release command, the reseed is over and its snapshot is not needed.  The hold also
+    # ends if saving it to disk failed.  The reseed then continues, and keeps its snapshot.
     snapshot = None if reseed.released else reseed.snapshot
     # A member that was removed or has lost its log must still never restart.
     permanent_outage = outage if outage and outage.final else None
@@ -151,7 +157,7 @@ def end_hold(context: Context) -> Context:
 
 
 def plan_hold(context: Context) -> Context:
-    """Get the member ready for a reseed: stop etcd, undo any earlier seed, read the raft log."""
+    """Prepare for a reseed: stop etcd, roll back any abandoned reseed, and read the raft log."""
     model = context.model
     reseed = model.reseed
     assert model.spec is not None
@@ -176,7 +182,10 @@ def cancel_data_operation(context: Context) -> Context:
 
 
 def _undo_seed_command(model: Model) -> PutBack:
-    """Build the command that moves the original data back and deletes the oldest failed seeds."""
+    """Build the command that moves the member's original data back after an abandoned reseed.
+
+    The data of that reseed (a failed seed) is kept, and the oldest such folders are deleted.
+    """
     reseed = model.reseed
     assert reseed.original is not None
     failed_seeds = [path for path in reseed.kept if path.startswith(f"{ASIDE}/failed-")]
@@ -202,17 +211,17 @@ def handle_discard(context: Context, command: Discard) -> Context:
     record = model.record
     context = context.with_reseed(report_due=True)
     cluster_generation = command.in_force
-    seed_may_be_undone = record.seeded > cluster_generation
-    if model.phase != "running" or record.held is not None or seed_may_be_undone:
+    reseed_is_unfinished = record.seeded > cluster_generation
+    if model.phase != "running" or record.held is not None or reseed_is_unfinished:
         return context
-    # Data that was seeded for the current cluster is now the member's own data.
+    # The last reseed has succeeded, so forget how to roll it back.
     context = context.with_record(seeded=NOT_SEEDED).with_reseed(original=None)
     old_paths = _unused_paths(context.model, model.reseed.kept, below_generation=command.before)
     return _mark_for_deletion(context, old_paths)
 
 
 def discard_old_snapshots(context: Context) -> Context:
-    """Mark the snapshots of all but the newest generations for deletion."""
+    """Mark the snapshots of all but the most recent reseeds for deletion."""
     model = context.model
     snapshots = [path for path in model.reseed.kept if path.startswith(f"{FOLDER}/")]
     old_paths = _unused_paths(model, snapshots, below_generation=oldest_to_keep(snapshots))
@@ -220,16 +229,16 @@ def discard_old_snapshots(context: Context) -> Context:
 
 
 def _unused_paths(model: Model, paths: Iterable[str], *, below_generation: int) -> tuple[str, ...]:
-    """Return the `paths` of earlier generations, except snapshots that may still be restored.
+    """Return the `paths` that reseeds before `below_generation` left, except needed snapshots.
 
-    A path without a generation in its name (generation 0) is never returned.
+    Each reseed has a generation number.  A path without one in its name (0) is never returned.
     """
     reseed = model.reseed
-    # A seed may be undone, and the next attempt then needs the snapshot of the member's own data.
+    # If this reseed is rolled back, the next one needs the snapshot of the member's own data.
     own_data_snapshot = reseed.original.snapshot if reseed.original is not None else None
     snapshot_with_log = reseed.extended
-    possible_seeds = (reseed.snapshot, snapshot_with_log, own_data_snapshot)
-    needed = {snapshot.path for snapshot in possible_seeds if snapshot}
+    restorable = (reseed.snapshot, snapshot_with_log, own_data_snapshot)
+    needed = {snapshot.path for snapshot in restorable if snapshot}
     return tuple(
         path for path in paths if 0 < generation_of(path) < below_generation and path not in needed
     )
@@ -243,8 +252,9 @@ def _mark_for_deletion(context: Context, paths: tuple[str, ...]) -> Context:
 def reclaimable_space(model: Model) -> Room:
     """Return the container's disk limit, and the files that may be deleted to stay below it.
 
-    These are the snapshots and data directories that reseeds left, oldest first.  A snapshot must
-    stay while it is uploaded as a backup.  The original data must stay while a seed can be undone.
+    These are the snapshots (`spare`) and data directories (`set_aside`) that reseeds left, oldest
+    first.  A snapshot must stay while it is uploaded as a backup.  The member's original data must
+    stay while a reseed can be rolled back.
     """
     assert model.task is not None
     reseed = model.reseed
@@ -284,12 +294,12 @@ def plan_removal(context: Context) -> Context:
 
 
 def handle_kept_removed(context: Context) -> Context:
-    """Forget the files that were deleted because the container's disk was short of space."""
+    """Forget the files of past reseeds that were deleted because the disk was short of space."""
     paths = event_of(context, KeptRemoved).paths
     original = context.model.reseed.original
     if original is not None and original.snapshot is not None and original.snapshot.path in paths:
-        # `original` is the state to which an undo of the seed returns.  Its snapshot can be deleted
-        # when the seed uses the extended snapshot.  An undo must not bring back the deleted one.
+        # `original` is the state to which a rollback of the reseed returns.  Its snapshot may be
+        # deleted if one with the change log was restored.  A rollback must not refer to it then.
         context = context.with_reseed(original=evolve(original, snapshot=None))
     return _forget_deleted(context, paths, log_prefix="deleted to free space")
 

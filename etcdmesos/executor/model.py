@@ -280,7 +280,7 @@ class Reseed:
     """The last report that was sent."""
 
     def find_snapshot(self, sha256: str) -> SavedSnapshot | None:
-        """Return the snapshot with this hash, or None.  It may be extended from the change log."""
+        """Return the member's snapshot with this hash, with or without the change log, or None."""
         for snapshot in (self.snapshot, self.extended):
             if snapshot and snapshot.sha256 == sha256:
                 return snapshot
@@ -380,7 +380,8 @@ class Model(Stateful):
     def outage_to_report(self) -> Outage | None:
         """Return why etcd is down, or None if there is no outage that the scheduler must know.
 
-        While the member is held for a reseed or its task is stopping, etcd is meant to be down.
+        etcd is meant to be down while it is kept stopped for a reseed (`held`), or the task is
+        ending.
         """
         meant_to_be_down = self.record.held is not None or self.final_status is not None
         return None if meant_to_be_down else self.outage

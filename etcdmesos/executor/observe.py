@@ -152,6 +152,7 @@ def accept_task(context: Context) -> Context:
         record=record,
         log_message=f"task {event.task_id} will run member {spec.name}",
     )
+    # A task that restores data must not start etcd until the scheduler says so.
     return _hold_from_launch(context, spec) if spec.restores else context
 
 
@@ -204,6 +205,7 @@ def handle_etcd_started(context: Context) -> Context:
     context = context.with_etcd(
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
     )
+    # The seed is the snapshot that a reseed has restored in place of the member's data.
     runs_on_seed = context.model.record.seeded != NOT_SEEDED
     return context.with_reseed(etcd_ran_on_seed=runs_on_seed).update(
         log_message=f"etcd is running as process {event.pid}"
@@ -351,7 +353,7 @@ def _handle_probe_failure(context: Context, error: str) -> Context:
 def _handle_reseed_result(
     context: Context, command: Command, event: CommandDone | CommandFailed | CommandUnknown
 ) -> Context:
-    """Apply the failure of a reseed operation, or the success of undoing a seed (PutBack).
+    """Apply the failure of a reseed operation, or the success of a reseed's rollback (PutBack).
 
     The other operations report their success with an event of their own.
     """
@@ -387,7 +389,10 @@ def _handle_update_result(context: Context, uuid: str, *, accepted: bool) -> Con
 
 
 def roll_back_record(context: Context) -> Context:
-    """Go back to the last saved record after a failed save.  An unsaved Hold must not stop etcd."""
+    """Go back to the executor's last saved state (its record) after a failed save.
+
+    A request to keep etcd stopped for a reseed (a hold) fails if it could not be saved.
+    """
     saved = context.model.record_before
     unsaved = context.model.record
     # Keep the epoch and the generation in memory, so that old commands are still rejected.

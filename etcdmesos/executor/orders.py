@@ -105,8 +105,8 @@ def handle_message(context: Context) -> Context:
         )
         return context.with_reseed(report_due=True).update(log_message=message)
     if command.epoch > record.epoch:
-        # A new scheduler has taken over.  Extending the snapshot downloads revisions from the
-        # scheduler, so it may have failed only because the previous one exited.  Forget that.
+        # A new scheduler has taken over.  ExtendSnapshot downloads the change log from the
+        # scheduler, so it may have failed only because the previous one exited.
         context = _clear_failure(context, ExtendSnapshot)
     context = context.with_record(epoch=command.epoch)
     if model.final_status is not None:
@@ -128,7 +128,7 @@ def handle_message(context: Context) -> Context:
 
 def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
     """Apply a reseed command, unless it is outdated.  Either way, answer it with a report."""
-    # If undoing a seed has failed, every reseed command causes a retry.
+    # If the rollback of an abandoned reseed has failed, every reseed command causes a retry.
     context = context.with_reseed(report_due=True, undo_failed=False)
     generation = context.model.record.generation
     kind = command_type_name(type(command))
@@ -188,9 +188,10 @@ def fail_command(context: Context, kind: type[Order], reason: str) -> Context:
 
 
 def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
-    """Request a snapshot of the running etcd, unless there is one already.
+    """Request a snapshot of the running etcd for a reseed, unless there is one already.
 
-    Commands can arrive out of order.  This one is ignored if Hold or Seed has already arrived.
+    Commands can arrive out of order.  This one is ignored after the later steps: stopping etcd
+    (Hold), or starting the new cluster (Seed).
     """
     model = context.model
     overtaken = model.record.held is not None or _seed_was_accepted(model)
@@ -203,25 +204,29 @@ def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
 
 
 def _seed_was_accepted(model: Model) -> bool:
-    """Return whether a Seed command was already accepted in the current reseed attempt."""
+    """Return whether the current reseed has already told this member to start the new cluster."""
     return model.reseed.accepted_seed_generation == model.record.generation
 
 
 def _handle_hold(context: Context, command: Hold) -> Context:
     """Record that etcd must be stopped for a reseed, and stay stopped."""
     if context.model.reseed.accepted_seed_generation == command.generation:
-        return context  # this command is late: Seed, which follows it, has already arrived
+        return context  # late: this member was already told to start the new cluster
+    # Keep or roll back the data of an earlier reseed, depending on whether that succeeded.
     context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
     context = context.with_reseed(at_once=command.at_once)
     return context.with_record(held=Held(epoch=command.epoch, generation=command.generation))
 
 
 def _handle_measure_copy(context: Context) -> Context:
-    """Request a snapshot from a copy of the stopped member's data, unless a complete one exists."""
+    """Request a snapshot from a copy of the data directory, unless a complete one exists.
+
+    The scheduler compares ("measures") members by these.  etcd must be held, which means stopped.
+    """
     model = context.model
     reseed = model.reseed
     if _seed_was_accepted(model):
-        return context  # this command is late: Seed, which follows it, has already arrived
+        return context  # late: this member was already told to start the new cluster
     if model.record.held is None:
         return fail_command(context, MeasureCopy, "not held")
     already_in_progress = reseed.measuring
@@ -235,7 +240,7 @@ def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
     model = context.model
     reseed = model.reseed
     if _seed_was_accepted(model):
-        return context  # this command is late: Seed, which follows it, has already arrived
+        return context  # late: this member was already told to start the new cluster
     if model.record.held is None:
         return fail_command(context, FetchBackup, "not held")
     if reseed.snapshot is not None and reseed.snapshot.sha256 == command.sha256:
@@ -253,11 +258,11 @@ def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Contex
     model = context.model
     reseed = model.reseed
     if _seed_was_accepted(model):
-        return context  # this command is late: Seed, which follows it, has already arrived
+        return context  # late: this member was already told to start the new cluster
     if model.record.held is None:
         return fail_command(context, ExtendSnapshot, "not held")
     snapshot_is_being_replaced = reseed.measuring
-    data_is_set_aside = reseed.original is not None  # an earlier seed has not been undone yet
+    data_is_set_aside = reseed.original is not None  # by an earlier reseed
     if reseed.snapshot is None or snapshot_is_being_replaced or data_is_set_aside:
         return fail_command(context, ExtendSnapshot, "there is no snapshot to extend")
     newest_snapshot = reseed.extended or reseed.snapshot
@@ -281,7 +286,10 @@ def _has_complete_snapshot(reseed: Reseed) -> bool:
 
 
 def _handle_seed(context: Context, command: Seed) -> Context:
-    """Request that a new cluster is seeded from the chosen snapshot, at most once per attempt."""
+    """Accept the command to start a new cluster from the chosen snapshot, once per reseed.
+
+    etcd must be held (kept stopped), with the member's original data in place.
+    """
     model = context.model
     reseed = model.reseed
     if reseed.accepted_seed_generation == command.generation:
@@ -300,7 +308,10 @@ def _handle_seed(context: Context, command: Seed) -> Context:
 
 
 def _handle_release(context: Context, command: Release) -> Context:
-    """End the hold, so that etcd restarts on the member's own data."""
+    """End this member's part in a reseed, and let its stopped etcd start again.
+
+    If an abandoned reseed has replaced the member's data, the original is moved back first.
+    """
     context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
     return context.with_record(held=None).with_reseed(released=True, extend=None, extended=None)
 
@@ -380,12 +391,15 @@ def _build_report(model: Model) -> Report:
 
 
 def _executor_state(model: Model) -> ExecutorState:
-    """Return the reseed state to report to the scheduler."""
+    """Return this member's stage in a reseed, for the scheduler.
+
+    Holding means stopping etcd, and seeding means restoring the new cluster's snapshot here.
+    """
     if model.phase in _STATE_BY_PHASE:
         return _STATE_BY_PHASE[model.phase]
     if model.record.held is not None or model.reseed.undo:
         return ExecutorState.HOLDING
     if model.record.seeded:
-        # Once etcd has started on the restored data, the member is the seed, even if etcd crashes.
+        # Seeding is complete once etcd has started on the restored data, even if it crashes.
         return ExecutorState.SEEDED if model.reseed.etcd_ran_on_seed else ExecutorState.SEEDING
     return ExecutorState.UNHELD

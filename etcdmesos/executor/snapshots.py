@@ -42,7 +42,7 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_snapshot_saved(context: Context) -> Context:
-    """Record a saved snapshot, and make it the member's snapshot unless it is out of date."""
+    """Record a snapshot that was saved for a reseed, and offer it unless it is out of date."""
     event = event_of(context, SnapshotSaved)
     model = context.model
     reseed = model.reseed
@@ -62,15 +62,15 @@ def handle_snapshot_saved(context: Context) -> Context:
     # A snapshot for an earlier reseed attempt is valid only while etcd is kept stopped.
     outdated = event.generation != model.record.generation and model.record.held is None
     redundant = reseed.snapshot is not None and from_running_etcd
-    attempt_is_over = reseed.released
-    if attempt_is_over or outdated or redundant:
+    reseed_is_over = reseed.released
+    if reseed_is_over or outdated or redundant:
         return context
     context = context.with_reseed(snapshot=snapshot, snapshot_wanted=False, extended=None)
     return discard_old_snapshots(context)
 
 
 def handle_snapshot_extended(context: Context) -> Context:
-    """Record a snapshot that was extended from the change log, and use it if it is still wanted."""
+    """Record a snapshot onto which the change log was replayed, and use it if still wanted."""
     snapshot = event_of(context, SnapshotExtended).snapshot
     reseed = context.model.reseed
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
@@ -101,7 +101,7 @@ def handle_extend_failure(context: Context, command: ExtendSnapshot, reason: str
 
 
 def handle_snapshot_failure(context: Context, generation: int, reason: str) -> Context:
-    """Report that a snapshot of the running etcd failed, unless it was for an earlier attempt."""
+    """Report that a snapshot of the running etcd failed, unless it was for an earlier reseed."""
     if generation != context.model.record.generation:
         return context
     return fail_command(context.with_reseed(snapshot_wanted=False), TakeSnapshot, reason)
@@ -151,7 +151,7 @@ def plan_snapshot_work(context: Context) -> Context:
     assert model.spec is not None
     operation = model.under_way(*DATA_OPERATIONS)
     if model.record.held is None and operation:
-        return cancel_data_operation(context)  # the hold has ended, and etcd waits to restart
+        return cancel_data_operation(context)  # the reseed is over, and etcd must restart
     if isinstance(operation, WriteExtended):
         still_wanted = operation.order == reseed.extend
         return context if still_wanted else cancel_data_operation(context)
@@ -205,7 +205,7 @@ def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
     assert reseed.snapshot is not None
     assert model.spec is not None
     path = f"{FOLDER}/{command.generation}/extended.db"
-    # Do not overwrite the previous extended snapshot, which the scheduler may still choose.
+    # Do not overwrite the previous result, which the scheduler may still choose.
     if reseed.extended is not None and reseed.extended.path == path:
         path = f"{FOLDER}/{command.generation}/extended-again.db"
     write = WriteExtended(
@@ -273,13 +273,13 @@ def become_seed(context: Context) -> Context:
 
 
 def log_unneeded_seed(context: Context) -> Context:
-    """Log that a seed was restored after its attempt was abandoned or the task began to stop."""
+    """Log that a restored snapshot is not needed: its reseed was abandoned, or the task ends."""
     generation = event_of(context, SeedRestored).generation
     return context.update(log_message=f"the seed of generation {generation} is no longer needed")
 
 
 def fail_seed(context: Context) -> Context:
-    """Record that restoring the seed failed, and have the member's original data moved back."""
+    """Record that restoring the new cluster's snapshot failed, and request a rollback."""
     reason = event_of(context, CommandFailed).reason
     return context.with_reseed(seed=None, undo=True, failed="seed", reason=reason).update(
         log_message=f"seeding failed: {reason}"
@@ -287,7 +287,10 @@ def fail_seed(context: Context) -> Context:
 
 
 def plan_restore(context: Context) -> Context:
-    """Set the data aside and restore the chosen snapshot.  Stop if the Seed was cancelled."""
+    """Move the member's data away, and restore the snapshot for the new cluster in its place.
+
+    `reseed.seed` is the scheduler's command for that.  If it was cancelled, stop the work.
+    """
     model = context.model
     reseed = model.reseed
     spec = model.spec
@@ -303,7 +306,7 @@ def plan_restore(context: Context) -> Context:
     if reseed.snapshot is not None and chosen != reseed.snapshot:
         # The chosen snapshot includes the change log.  The one without it may be deleted for space.
         space = evolve(space, spare=(*space.spare, reseed.snapshot.path))
-    # Remember the member as it is now, so that the seed can be undone.
+    # Remember the member as it is now, so that the reseed can be rolled back.
     original = OriginalMember(
         generation=seed.generation,
         spec=spec,

@@ -105,7 +105,11 @@ class Finder:
         self._responding_since = 0.0
 
     def find(self) -> Cluster:
-        """Return the current cluster.  Raises NotFound."""
+        """Return the current cluster, as its scheduler announces it.  Raises NotFound.
+
+        Without a trusted announcement, infer it from the members and the Mesos master's tasks
+        (hints).
+        """
         self._scheduler_errors = {}
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
         hints_are_fresh = self._read_master_at == -math.inf and self._read_master()
@@ -124,7 +128,8 @@ class Finder:
         else:
             self.advice = Advice()
             if announcement is not None and self._found is None:
-                self._current = Announcement(cluster_id="")  # it came from the doubtful record
+                # The remembered cluster came from a scheduler that is no longer trusted.
+                self._current = Announcement(cluster_id="")
             cluster = self._unannounced_cluster(hints_are_fresh)
         cluster = cluster.reached_at(self._current.client_url_by_id).without(self._current.corrupt)
         self._found = evolve(cluster, server_name=self._server_name)
@@ -133,7 +138,10 @@ class Finder:
     # With a scheduler
 
     def _ask_schedulers(self, hints_are_fresh: bool) -> Announcement | None:
-        """Return the announcement of the cluster's active scheduler, or None if there is none."""
+        """Return what the active scheduler reports about its cluster, or None if none responds.
+
+        A report that may be outdated is returned only if there is no trusted one.
+        """
         doubtful = None
         urls = list(dict.fromkeys((*self._wanted.admin_urls, *self._hints.admin_urls)))
         for url in urls:
@@ -166,7 +174,8 @@ class Finder:
         """Raise ValueError if the announcement is from another framework's scheduler.
 
         Restarted schedulers can swap addresses.  The name alone does not identify a framework,
-        because older schedulers do not report it, and another Mesos may have the same one.
+        because older schedulers do not report it, and another Mesos may have the same one.  The
+        hints are what the Mesos master lists; they are fresh if it was read during this lookup.
         """
         wanted = self._wanted
         name = announcement.framework_name
@@ -185,7 +194,7 @@ class Finder:
     def _is_listed(self, announcement: Announcement) -> bool:
         """Return whether the master lists the scheduler's framework.  Raises Unavailable.
 
-        After a failover the master lists no frameworks at first, so our absence proves nothing.
+        A new master lists no frameworks at first, so the wanted one's absence alone proves nothing.
         """
         listed = self._sources.frameworks(announcement.framework_name)
         return any(framework.id == announcement.generation.framework_id for framework in listed)
@@ -193,8 +202,9 @@ class Finder:
     def _believes(self, announcement: Announcement) -> bool:
         """Return whether the scheduler can be trusted to know which cluster is current.
 
-        A scheduler whose record was rolled back announces a former cluster until it notices.  That
-        cluster counts again only when the scheduler has checked its record and seen it serve.
+        A scheduler with outdated saved state announces a cluster that a reseed has replaced.  Such
+        a cluster counts only once the scheduler has checked its state and seen it serve
+        (`confirmed`).
         """
         current = self._current
         is_former = (
@@ -214,6 +224,7 @@ class Finder:
             raise NotFound(
                 f"the scheduler is replacing the cluster with a new one: {why}", outdated=True
             )
+        # Without a certificate the members cannot be asked, so use the scheduler's list.
         if self._lacks_certificate(announcement.client_urls) and announcement.voters:
             return Cluster(cluster_id=announcement.cluster_id, voters=announcement.voters)
         return self._choose(*self._ask_members(announcement.client_urls, announcement.cluster_id))
@@ -221,7 +232,10 @@ class Finder:
     # Without a scheduler
 
     def _read_master(self) -> bool:
-        """Update the hints, and return whether that succeeded."""
+        """Read the framework's tasks and scheduler URLs (hints) from Mesos.
+
+        Return True on success.
+        """
         name = self._wanted.framework_name
         try:
             frameworks = self._sources.frameworks(name)
@@ -229,6 +243,7 @@ class Finder:
             self._why_no_members = str(error)
             return False
         finally:
+            # Double the delay before the next read, because every proxy polls the master.
             has_cluster = self._current.cluster_id in self._responding_ids
             longest = MAX_MASTER_INTERVAL if has_cluster else MAX_MASTER_INTERVAL_WITHOUT_CLUSTER
             self._master_interval = min(2 * self._master_interval or FIRST_MASTER_INTERVAL, longest)
@@ -243,12 +258,16 @@ class Finder:
         return True
 
     def _unannounced_cluster(self, hints_are_fresh: bool) -> Cluster:
-        """Return the current cluster according to the master and the members.  Raises NotFound."""
+        """Find the cluster without a scheduler, from the master and the members.
+
+        Raises NotFound.
+        """
         urls = (*(self._found.client_urls if self._found else ()), *self._hints.client_urls)
         if not urls or self._lacks_certificate(urls):
             errors = (f"its scheduler: {error}" for error in self._scheduler_errors.values())
             raise NotFound("; ".join((NEEDS_SCHEDULER if urls else self._why_no_members, *errors)))
-        # Old hints never select a cluster, because another framework may have their ports by now.
+        # The hints are the master's list of tasks.  An old list never selects a cluster, because
+        # another framework may have those ports by now.
         if hints_are_fresh:
             lists, failures = self._ask_members(urls, stop_at_id="")
             self._infer_current_cluster(lists)
@@ -260,7 +279,10 @@ class Finder:
         return cluster
 
     def _infer_current_cluster(self, lists: Mapping[str, MemberList]) -> None:
-        """Update the current cluster from fresh hints, and the member lists by URL."""
+        """Decide which cluster is current, from the master's tasks and the member lists by URL.
+
+        Without proof, keep the known cluster, or else take the only one that responds.
+        """
         current = self._current
         stable_seconds = self._clock() - self._responding_since
         proven_id = current_cluster_id(self._hints, lists, current.generation, stable_seconds)
@@ -285,7 +307,10 @@ class Finder:
     def _ask_members(
         self, urls: Iterable[str], stop_at_id: str
     ) -> tuple[Mapping[str, MemberList], Mapping[str, str]]:
-        """Return the member lists and errors by URL, up to the first of cluster `stop_at_id`."""
+        """Ask each member for the member list, and return the lists and the errors by URL.
+
+        Stop at the first complete list of the cluster with the ID `stop_at_id`.
+        """
         lists: dict[str, MemberList] = {}
         failures: dict[str, str] = {}
         # Begin with the member that responded last, because each dead one costs a timeout.

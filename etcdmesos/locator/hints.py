@@ -59,7 +59,7 @@ class Hints:
 
     @property
     def newest_tasks(self) -> tuple[MemberTask, ...]:
-        """Return the tasks of each framework's highest generation."""
+        """Return each framework's tasks of the highest generation, which every reseed raises."""
         return tuple(
             task
             for task in self.tasks
@@ -68,10 +68,10 @@ class Hints:
 
 
 def hints_from_frameworks(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
-    """Return the hints in the `frameworks`, which all have the same name.
+    """Collect the scheduler URLs and member tasks of `frameworks`, which all have the same name.
 
     Inactive frameworks count if no active one has a member.  A cluster keeps serving while its
-    scheduler is down, or has lost the record and registered a second framework.
+    scheduler is down, or has lost its saved state and registered a second framework.
     """
     listed = tuple(frameworks)
     active = tuple(framework for framework in listed if framework.active)
@@ -107,11 +107,12 @@ def _member_tasks(
 def current_cluster_id(
     hints: Hints, lists_by_url: Mapping[str, MemberList], known: Generation, stable_seconds: float
 ) -> str:
-    """Return the ID of the current cluster, or "" if the master's state leaves doubt.
+    """Return the ID of the current cluster, or "" if the master's tasks (`hints`) leave doubt.
 
     `known` is the generation that was current so far, and `lists_by_url` has the members'
-    responses.  The same clusters have responded for the last `stable_seconds`.  A seed must not get
-    clients early, because it may still be abandoned.
+    responses.  The same clusters have responded for the last `stable_seconds`.  A seed (the
+    one-member cluster that a reseed starts) must not get clients early, because it may still be
+    abandoned.
     """
     newest = hints.newest_tasks
     responding = [task for task in newest if task.running and task.client_url in lists_by_url]

@@ -261,7 +261,10 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
 
 
 def _slow_members_to_abandon(model: Model) -> frozenset[str]:
-    """Return the IDs of the slow members whose clients have had time to move, and can do so."""
+    """Return the IDs of members that have been slow for so long that clients must leave them.
+
+    There are none unless a healthy member that is not being drained can take those clients.
+    """
     passing = {endpoint.member_id for endpoint, health in model.checks.items() if health.passing}
     if not passing - model.advice.draining:
         return frozenset()
@@ -326,7 +329,7 @@ def find_cluster(context: Context) -> Context:
 
 
 def await_restart_delay(context: Context) -> Context:
-    """Wake up when the front's restart delay has passed, if the cluster is known."""
+    """Wake up when the server for clients may be restarted, if the cluster is known."""
     return context if context.model.cluster is None else context.wake_by(context.model.start_at)
 
 
@@ -383,7 +386,7 @@ def kill_front(context: Context) -> Context:
 
 
 def exit_proxy(context: Context) -> Context:
-    """Exit, now that the front has stopped."""
+    """Exit, now that the server for clients has stopped."""
     return context.emit(Exit(status=0))
 
 

@@ -8,7 +8,7 @@ from etcdmesos.proxy.model import ClusterFound, ClusterNotFound
 
 
 def look_up(finder: Finder) -> ClusterFound | ClusterNotFound:
-    """Carry out the command FindCluster."""
+    """Look up the cluster, and return the result as an event for the proxy's controller."""
     try:
         cluster = finder.find()
     except NotFound as error:

@@ -63,7 +63,7 @@ class Front:
         return self.kind
 
     def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:
-        """Return the arguments that start etcd as a front for `cluster`.
+        """Return the arguments that start etcd as a proxy or gateway for `cluster`.
 
         A grpc-proxy that has a certificate uses TLS to all members.  With `by_scheme`, it uses TLS
         only if the members' URLs begin with https://.

@@ -18,7 +18,7 @@ class Status:
 
     @property
     def usable_members(self) -> int:
-        """Return how many members pass the proxy's checks, or 0 if the front does not work."""
+        """Return how many members pass the checks, or 0 if the server for clients is down."""
         if not self._front_works:
             return 0
         checks = self.model.checks
@@ -34,10 +34,14 @@ class Status:
 
     @property
     def _front_works(self) -> bool:
-        """An etcd front counts only after a passed check, so that a crash loop is not healthy."""
+        """Return whether the front, the server that clients connect to, works.
+
+        An etcd process counts only after a passed check, so that a crash loop is not healthy.
+        """
         phase = self.model.phase
         running = self.model.running
         if running is None:
+            # There is no etcd process, so only the built-in TCP forwarder can be serving.
             return phase == "forwarding"
         was_checked = running.checked_at > running.since
         return phase == "serving" and was_checked and not running.failed_checks

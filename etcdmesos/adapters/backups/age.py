@@ -195,5 +195,6 @@ class _Pipe:
         """Do nothing: the output is sent when more input is needed."""
 
     def _send_output(self, *, finished: bool) -> None:
+        """Pass the data that pyrage has written so far to the thread that consumes it."""
         self.output.put((b"".join(self._written), finished))
         self._written.clear()

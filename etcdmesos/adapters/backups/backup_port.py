@@ -78,6 +78,7 @@ class BackupPort(Port):
         return event
 
     def _open_target(self) -> tuple[Target, BackupRepository]:
+        """Return the backup target and its repository, opening them on first use."""
         if self._opened is None:
             target = self._opener()
             self._opened = (

@@ -92,14 +92,15 @@ class CatalogueReader:
     def read(self, now: float, only: Recheck | None = None) -> Catalogue:
         """List the target, and return the catalogue of backups.  Raises TargetFailed.
 
-        A single unreadable manifest makes its backup broken.  If the target withholds all of them,
-        the credentials are at fault.
+        `only` limits which cached files are read again.  A single unreadable manifest makes its
+        backup broken.  If the target denies access to all of them, the credentials are at fault.
         """
         self.listed = listed = frozenset(self._target.files())
         manifests = _backups_with(MANIFEST_SUFFIX, listed)
         snapshots = _backups_with(SNAPSHOT_SUFFIX, listed)
         files, unreadable = self._load(manifests, only)
         unreadable |= self._unreadable_snapshots(only)
+        # Treat an unreadable snapshot as missing, so that its backup counts as broken.
         snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
         # The listing of an HTTP target may name deleted files.
         manifests -= {
@@ -124,7 +125,10 @@ class CatalogueReader:
         )
 
     def save_index(self) -> None:
-        """Write the index if it lacks more than a few files, or has one that is unreadable now."""
+        """Rewrite the index, a file that caches older manifests and drill results, if it is stale.
+
+        It is stale if it lacks more than a few files, or has one that is unreadable now.
+        """
         cache = self._cache
         newest = set(
             self._metadata_files(
@@ -151,7 +155,11 @@ class CatalogueReader:
     def _load(
         self, backups: Collection[str], only: Recheck | None
     ) -> tuple[dict[str, _File], dict[str, Unreadable]]:
-        """Return these backups' manifests and drill results, and the errors of unreadable ones."""
+        """Return these backups' manifests and drill results, and the errors of unreadable ones.
+
+        Each file comes from memory, else from the index, else from the target.  The newest backups'
+        files, or else the manifests that `only` names, always come from the target.
+        """
         in_order = _sorted_newest_first(backups)
         wanted = list(self._metadata_files(in_order))
         known: dict[str, _File | Unreadable] = {**self._cache.files, **self._cache.unreadable}
@@ -173,7 +181,7 @@ class CatalogueReader:
         )
 
     def _files_to_retry(self, only: Recheck | None) -> set[str]:
-        """Return the unreadable files to try again: all of them, or the latest in a recheck."""
+        """Return the unreadable files to try again: all, or the newest few if `only` is set."""
         files = sorted(self._cache.unreadable)
         return set(files if only is None else files[-UNCACHED_MANIFESTS:])
 
@@ -222,7 +230,8 @@ class CatalogueReader:
         return (file for file in files if file in self.listed)
 
     def _from_index(self, files: Sequence[str]) -> dict[str, _File]:
-        """Return the index's valid copies of `files`.  For a single file it saves no request."""
+        """Return the valid copies of `files` in the index, a file that caches many manifests."""
+        # For a single file, reading the index would save no request.
         if len(files) < 2 or index.INDEX not in self.listed:
             return {}
         copies, decoded = {}, {}
@@ -235,9 +244,11 @@ class CatalogueReader:
         return decoded
 
     def _from_target(self, files: Sequence[str]) -> dict[str, _File | Unreadable]:
+        """Download `files`, and return the decoded content or the error of each, by name."""
         return dict(zip(files, read_each(files, self._fetch), strict=True))
 
     def _fetch(self, file: str) -> _File | Unreadable:
+        """Download and decode a manifest or drill result, or return why it is unreadable."""
         try:
             return self._decode(file, self._read_up_to(file, _MAX_MANIFEST_BYTES))
         except (BadManifest, NotThere, Withheld) as error:

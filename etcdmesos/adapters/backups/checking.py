@@ -54,12 +54,14 @@ class _SegmentListings:
         return {folder: merge_extents(self.usable(folder)) for folder in folders}
 
     def folders(self) -> Collection[str]:
+        """Return no folders, to avoid a listing: the check needs only those of known backups."""
         return ()
 
     def listings(self, folders: Sequence[str]) -> list[Sequence[Extent]]:
         return [self.usable(folder) for folder in folders]
 
     def read(self, *_: object) -> Segment:
+        """Raise BadSegment, so that planning a restore for the check downloads no segment."""
         raise BadSegment("was not read")
 
 
@@ -98,6 +100,7 @@ class Checker:
         recheck = Recheck(manifests=backups, snapshots=backups if self._lists_deleted else newest)
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
+        # If listings may name deleted files, open some segments to see that they still exist.
         for folder in folders if self._lists_deleted else ():
             for extent in round_robin(
                 listings.listed(folder), self._round, SEGMENTS_OPENED_PER_CHECK
@@ -111,7 +114,8 @@ class Checker:
         self, command: CheckRestorable, catalogue: Catalogue, listings: _SegmentListings
     ) -> Fault | None:
         """Plan a restore, and return the first problem with its backup, log or keys, or None."""
-        catalogue = evolve(catalogue, drills={})  # a failed drill has its own finding and backup
+        # Failed restore drills are handled elsewhere.
+        catalogue = evolve(catalogue, drills={})
         try:
             plan = plan_restore(RepositoryView(catalogue, listings), Request(origin=command.origin))
         except (NoSuchBackup, DamagedBackup) as error:
@@ -151,8 +155,8 @@ class Checker:
     ) -> Fault | None:
         """Read the last segment and one other, and return a fault in their encryption, or None.
 
-        Unreadable segments are marked unusable.  Those after `stored` are skipped, because they may
-        still be uploading.
+        Unreadable segments are marked unusable.  `stored` is the range known to be uploaded; later
+        segments are skipped, because they may still be uploading.
         """
         folder = plan.base.name
         fault = None
@@ -167,6 +171,7 @@ class Checker:
             except (BadSegment, Withheld):
                 self._unusable.add(path)
             except NoKey:
+                # This is expected only if the log is encrypted and this scheduler lacks the key.
                 if has_key or not encrypted:
                     fault = Fault(f"{path} is encrypted for other keys")
         return fault

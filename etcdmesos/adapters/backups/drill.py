@@ -89,10 +89,11 @@ def rehearse(
     *,
     with_log: bool = True,
 ) -> Rehearsal:
-    """Fetch the backup within `seconds`, extend it with its change log, restore it, and compare its
-    hashes at the backup's revision and late in the log.
+    """Test a backup by restoring it, with its change log, into a scratch etcd.
 
-    Raises NotRestorable if the backup is at fault, and other EtcdMesosErrors if it is not.
+    The data must have the hashes that the members reported at the backup and late in the log.
+    `seconds` limits the download.  Raises NotRestorable if the backup is at fault, and other
+    EtcdMesosErrors if it is not.
     """
     if tools.too_old_for(manifest.etcd_version):
         raise NotTried(
@@ -212,6 +213,7 @@ def _verify_hash(hasher: Hasher, expected: DataHash | None) -> bool:
         if is_compacted(str(error)):
             return False
         raise
+    # A difference counts only if both hashes cover the same revisions and can be trusted.
     if actual == expected or actual.scope != expected.scope or hasher.is_unreliable(actual):
         return actual == expected
     raise NotRestorable(
@@ -252,6 +254,7 @@ class DrillPort(Port):
         self._cancelled.set()
 
     def _carry_out(self, command: Command) -> Event:
+        """Test the command's backup in a scratch etcd, and report whether it passed."""
         assert isinstance(command, DrillBackup)
         manifest = command.manifest
         at = self._wall_clock()

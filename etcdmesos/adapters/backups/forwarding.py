@@ -55,6 +55,7 @@ class ForwardingBackupPort(BackupPort):
         """The uploads that are not yet verified or abandoned, by the backup's name."""
 
     def _carry_out(self, command: Command) -> Event:
+        """Handle uploads that pass through the scheduler, and leave the rest to BackupPort."""
         match command:
             case PrepareUpload() if command.forwarded or command.public_keys:
                 return self._prepare(command)
@@ -122,7 +123,7 @@ class _Upload:
         self._outcome = Future[_Stored]()
 
     def run(self, blocks: Iterator[bytes], size: int) -> None:
-        """Forward the blocks that the intake receives, and save the outcome for `result`."""
+        """Upload the executor's snapshot to the target, and save the outcome for `result`."""
         try:
             self._outcome.set_result(self._store(blocks, size))
         except EtcdMesosError as error:
@@ -142,28 +143,29 @@ class _Upload:
             raise TargetFailed("storing the backup took too long") from None
 
     def _store(self, blocks: Iterator[bytes], size: int) -> _Stored:
+        """Upload `blocks`, encrypted if there are recipients, and return the hashes and ETags."""
         snapshot = SnapshotHash()
         ciphertext_hash = hashlib.sha256()
         received = self._hashed_blocks(blocks, snapshot.update)
         limits = Limits(idle=IDLE_SECONDS, total=self._deadline - time.monotonic())
         if not self._recipients:
-            tags = send(
+            etags = send(
                 received,
                 size,
                 self.upload_target,
                 limits,
                 raise_if_cancelled=self._raise_if_cancelled,
             )
-            return _Stored(snapshot=snapshot, encryption=None, tags=tags)
+            return _Stored(snapshot=snapshot, encryption=None, tags=etags)
         length, ciphertext = age.encrypt(received, size, self._recipients)
         sent = self._hashed_blocks(ciphertext, ciphertext_hash.update)
-        tags = send(
+        etags = send(
             sent, length, self.upload_target, limits, raise_if_cancelled=self._raise_if_cancelled
         )
         encryption = Encryption(
             recipients=self._recipients, size=length, sha256=ciphertext_hash.hexdigest()
         )
-        return _Stored(snapshot=snapshot, encryption=encryption, tags=tags)
+        return _Stored(snapshot=snapshot, encryption=encryption, tags=etags)
 
     def _hashed_blocks(
         self, blocks: Iterator[bytes], update_hash: Callable[[bytes], None]

@@ -111,9 +111,9 @@ def rebuild(
 
 
 def strip_snapshot(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
-    """Copy `snapshot` without the buckets that are never restored, such as the alarms.
+    """Copy `snapshot` without the bbolt buckets that are never restored, such as the alarms.
 
-    If `leases` is true, leave out the leases and their keys too.  Raises NotReadable and OSError.
+    `leases=True` also removes the leases and their keys.  Raises NotReadable and OSError.
     """
     if leases:
         written = remove_leased(snapshot, to)
@@ -140,9 +140,10 @@ def _has_corrupt_alarm(alarms: tuple[Alarm, ...]) -> bool:
 
 
 def _needs_other_users(plan: Plan, facts: Facts) -> bool:
-    """Return whether the base snapshot's etcd users differ from those that `plan` must restore.
+    """Return whether the snapshot's etcd users (in `facts`) must be replaced by those of `plan`.
 
-    At the open end of the log, the snapshot's users may be the newer ones, and are then kept.
+    They must if they differ, and the plan is for an exact moment, or ends where the cluster stopped
+    writes for a move (`closed`), or has newer users.  Otherwise the snapshot's may be the newer.
     """
     users = plan.users
     if users is None or not users.differs_from(facts.users):

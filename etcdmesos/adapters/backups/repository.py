@@ -94,19 +94,21 @@ class BackupRepository:
         return catalogue
 
     def save_index(self) -> None:
-        """Update the index from the last catalogue, if that is due and the target allows it.  Only
-        the scheduler does this."""
+        """Update the file that caches the manifests, if it is stale and the target allows that.
+
+        Only the scheduler does this.
+        """
         self._reader.save_index()
 
     def save_drill(self, drill: Drill) -> None:
-        """Store the result beside its backup.  Raises TargetFailed."""
+        """Store the result of a trial restore beside its backup.  Raises TargetFailed."""
         self._target.write(drill.backup + DRILL_SUFFIX, drills.encode(drill))
         self._reader.listed |= {drill.backup + DRILL_SUFFIX}
 
     def mark_uninstalled(self, origin: str) -> None:
-        """Mark the backups of the framework `origin`, if it has any, as uninstalled.
+        """Write a marker file that says that a framework was uninstalled, if it has any backups.
 
-        This ends their timelines.  Raises TargetFailed.
+        `origin` is the hash of the framework's ID.  Raises TargetFailed.
         """
         files = self._target.files()
         if (marker := uninstalled.marker_file_name(files, origin)) and marker not in files:

@@ -173,6 +173,7 @@ def _auth_revision(url: str) -> int | None:
     except OSError:
         return None
     match = re.search(rb"^etcd_debugging_auth_revision (\S+)", metrics, re.MULTILINE)
+    # A response without this metric counts as revision 0, and an empty one as no response.
     return int(float(match[1])) if match else 0 if metrics else None
 
 

@@ -397,12 +397,12 @@ class BackupUpload(Port):
             tls_identity=self._tls_identity,
         )
         with snapshot:
-            tags = self._send_with_progress(command, snapshot, snapshot.size, limits, stop)
+            etags = self._send_with_progress(command, snapshot, snapshot.size, limits, stop)
         return BackupSent(
             name=command.name,
             size=snapshot.size,
             sha256=snapshot.sha256,
-            tags=tags,
+            tags=etags,
             revision=health.revision,
             term=health.term,
         )
@@ -410,14 +410,14 @@ class BackupUpload(Port):
     def _send_kept(
         self, command: SendBackup, kept: Kept, limits: Limits, stop: threading.Event
     ) -> Event:
-        """Upload a snapshot file that was kept in the sandbox."""
+        """Upload an existing snapshot file (`kept`) from the sandbox, checking its hash."""
         with stream_verified(self._sandbox / kept.path, kept.sha256) as (blocks, size):
-            tags = self._send_with_progress(command, blocks, size, limits, stop)
+            etags = self._send_with_progress(command, blocks, size, limits, stop)
         return BackupSent(
             name=command.name,
             size=size,
             sha256=kept.sha256,
-            tags=tags,
+            tags=etags,
             revision=kept.revision,
             term=kept.term,
         )

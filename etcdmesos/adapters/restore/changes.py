@@ -73,6 +73,7 @@ def published_revisions(
 
 
 def _continuation_in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
+    """Summarize the revisions in memory (`recent`) that follow `after`: their range and size."""
     revisions = _revisions_in_memory(cluster_id, after, recent)
     end = recent.extent.last if recent is not None and recent.cluster_id == cluster_id else after
     size = sum(revision.size for revision in revisions)
@@ -92,6 +93,7 @@ def _open_log(
     recent: Segment | None,
     expected: str = "",
 ) -> Log:
+    """Open the change log of the command's cluster.  Fail if the backup `expected` is missing."""
     catalogue = repository.catalogue(expected)
     view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     return view.log_of_cluster(command.cluster_id)
@@ -119,7 +121,10 @@ class ChangesPort(Port):
         certificate: bytes = b"",
         cache: CatalogueCache | None = None,
     ) -> None:
-        """The arguments are those of RestorePort and Snapshots."""
+        """`relay` serves revisions to executors at `address`, with TLS under `certificate`.
+
+        `opener` opens the cluster's backup folder.  `recent` returns the log's part in memory.
+        """
         stored = OrderedWorker("stored-changes")
         super().__init__(post, OrderedWorker("changes"), {FindStoredChanges: stored})
         self._relay = relay
@@ -143,6 +148,7 @@ class ChangesPort(Port):
 
     @contextlib.contextmanager
     def _read(self, command: PublishChanges) -> Iterator[Iterator[bytes]]:
+        """Yield the revisions that `command` asks for, encoded for an executor's download."""
         revisions = published_revisions(command, self._repository, self._recent())
         yield encode_stream(command.cluster_id, revisions)
 

@@ -42,8 +42,9 @@ def check_restore_source(
 ) -> BackupChecked | BackupDamaged:
     """Find and verify the command's backup, and report its restore point or why it is unusable.
 
-    Without `built`, the change log is not used.  `recent` is the log's part in memory.  Raises
-    TargetFailed and NoKey if a retry may succeed.
+    `built` is the function that replays the change log onto a snapshot; without it, the log is not
+    used.  `recent` is the log's part in memory.  Raises TargetFailed and NoKey if a retry may
+    succeed.
     """
     source = command.source
     folder_prefix = f"{source.folder}/" if source.folder else ""
@@ -85,12 +86,14 @@ def _verified_point(
     try:
         if plan.revision and build is not None:
             return point_of_rebuilt(plan, build(plan, seconds))
+        # If no trial restore has run, verify at least the size and the hash.
         if try_restore is None or not try_restore(base, seconds):
             repository.check(base, seconds=seconds)
     except NotThere as error:  # an index may still list a deleted file
         raise DamagedBackup(base.name, BROKEN_BACKUP_REASON) from error
     except (Damaged, NotRestorable) as error:
         raise DamagedBackup(base.name, str(error).removeprefix(f"{base.name} ")) from error
+    # `without_alarms` requests that the snapshot's alarms be removed before the restore.
     return evolve(point_of(base), without_alarms=base.name in repository.with_alarms)
 
 
@@ -103,6 +106,7 @@ def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:
         size=rebuilt.size,
         sha256=rebuilt.sha256,
         moment=Moment(time=plan.at, revision=rebuilt.revision) if rebuilt.changed else None,
+        # A cluster that stopped writes for a move is restored exactly only if its users match.
         closed=plan.closed and not rebuilt.doubts.other_users,
         caveat=rebuilt.caveat,
     )

@@ -55,9 +55,9 @@ class RestorePort(Port):
         self._relay.revoke()
 
     def submit(self, command: Command, /) -> None:
-        """Queue a command, but execute UnpublishSnapshot at once.
+        """Queue a command, but revoke a download URL (UnpublishSnapshot) at once.
 
-        The relay is shared, so a delayed call could revoke a newer URL of the ChangesPort.
+        ChangesPort shares the download server, so a delayed call could revoke a newer URL of its.
         """
         if isinstance(command, UnpublishSnapshot):
             self._relay.revoke()

@@ -135,6 +135,7 @@ def open_local_snapshot(
 
 
 def _snapshot_from_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
+    """Verify the integrity hash of the open file `content`, and wrap it as a Snapshot."""
     snapshot_hash = SnapshotHash()
     for block in _blocks(content.fileno()):
         snapshot_hash.update(block)

@@ -103,6 +103,7 @@ class Snapshots:
             return result
         point = evolve(result.point, without_leased=command.source.without_leased)
         if self._cached is not None:
+            # `without_alarms` requests their removal, so it is set if the snapshot has any.
             point = evolve(point, without_alarms=self._cached.has_alarms())
         if _is_stripped(point):
             point = self._build_stripped(point, command.seconds, command.room).point
@@ -116,6 +117,7 @@ class Snapshots:
         If another scheduler has built the snapshot, it is built again, and the returned point may
         have another size and hash.
         """
+        # An unmodified backup at a target is streamed directly from there.
         if not (point.path or point.moment is not None or _is_stripped(point)):
             return point, partial(self._read, Source(name=point.name), seconds)
         snapshot = self._cached
@@ -181,6 +183,7 @@ class Snapshots:
     def _check_in_repository(
         self, repository: BackupRepository, command: CheckBackup
     ) -> BackupChecked | BackupDamaged:
+        """Drop the cached snapshot, then find and verify the command's backup in `repository`."""
         self._replace_cached(None)
         try_restore = partial(self._try_backup, command, repository)
         build = partial(self._build, command, repository)
@@ -205,6 +208,7 @@ class Snapshots:
             rebuilt = rebuild(repository, plan, path, seconds=seconds, max_bytes=command.room)
             snapshot = Snapshot(point=point_of_rebuilt(plan, rebuilt), content=path.open("rb"))
         self._replace_cached(snapshot)
+        # Compare hashes only for a plain `latest`: an operator may want data that differs.
         expected = base.data_hash if command.source.newest and not plan.exact else None
         trial = partial(
             try_snapshot, snapshot.content, rebuilt.size, self._tools, self._cancelled, expected
@@ -245,6 +249,7 @@ class Snapshots:
         return True
 
     def _open_target(self, folder: str) -> Target:
+        """Open the backup folder at the URL `folder`, or this cluster's own if that is ""."""
         if folder and self._open_url is not None:
             return self._open_url(folder)
         if self._opener is None:
@@ -361,6 +366,7 @@ class Snapshots:
 
 
 def _is_stripped(point: RestorePoint) -> bool:
+    """Return whether leases or alarms must be removed from the snapshot of `point`."""
     return point.without_leased or point.without_alarms
 
 

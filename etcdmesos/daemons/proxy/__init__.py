@@ -50,6 +50,7 @@ class Proxy(Daemon):
         self._front = fronts.describe(config, self._etcd)
 
     def _start(self, resources: ExitStack) -> Runtime[Model, None]:
+        """Build the runtime, with the server for clients (the front), checks and cluster lookup."""
         config, front = self._config, self._front
         fronts.check_address(config)
         for warning in warnings(config):
@@ -89,8 +90,8 @@ class Proxy(Daemon):
 
     def _on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
         self._monitor.on_step(event, before, step)
-        # The tcp front already listens.  An etcd front starts only when the cluster is found, but
-        # a machine must be able to boot while the cluster is down.
+        # Without etcd, the proxy's own TCP forwarder already listens.  etcd's proxy starts only
+        # once the cluster is found, but a machine must be able to boot while the cluster is down.
         if self._etcd is None or isinstance(event, FrontChecked | ClusterNotFound):
             self._report_ready()
 

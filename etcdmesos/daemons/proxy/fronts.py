@@ -29,7 +29,10 @@ V2_PROXY_UNTIL = (3, 6)
 
 
 def describe(config: ProxyConfig, etcd: Path | None) -> Front:
-    """Return the front's settings for the controller.  Raises BadUsage and Unavailable."""
+    """Return the settings of the front, the server that clients connect to.
+
+    `etcd` is its binary, or None for the built-in TCP forwarder.  Raises BadUsage and Unavailable.
+    """
     listen = _address(config)
     if etcd is None:
         return Front(kind=FrontKind.TCP, syncs_members=False, listen=listen, advertise=listen)
@@ -44,12 +47,13 @@ def describe(config: ProxyConfig, etcd: Path | None) -> Front:
         listen=listen,
         advertise=_address(config, wildcard_as=socket.gethostname()),
         options=(*tls, *(option for option in KEEPALIVE if option.partition("=")[0] in usage)),
+        # grpc-proxy would merge different users' watches, so use the gateway where possible.
         kind_with_auth=None if config.front or tls else FrontKind.GATEWAY,
     )
 
 
 def _address(config: ProxyConfig, wildcard_as: str = "") -> str:
-    """Return the front's host:port.  `wildcard_as` replaces a host such as 0.0.0.0."""
+    """Return the host:port for clients.  `wildcard_as` replaces a host such as 0.0.0.0."""
     host, port = config.listen
     return f"{bracketed(wildcard_as if wildcard_as and host in ANY_ADDRESS else host)}:{port}"
 
@@ -68,7 +72,10 @@ def _grpc_proxy_usage(etcd: Path) -> str:
 
 
 def check_address(config: ProxyConfig) -> None:
-    """Raise BadUsage or Unavailable if no front can listen.  etcd would only log the error."""
+    """Raise BadUsage or Unavailable if the client port cannot be opened.
+
+    etcd would only log it.
+    """
     with _listen_errors(*config.listen):
         try_to_listen(*config.listen)
 
@@ -76,8 +83,11 @@ def check_address(config: ProxyConfig) -> None:
 def tcp_front(
     post: Post[Event], config: ProxyConfig, identity: IdentityProvider | None
 ) -> TcpFront:
-    """Start to listen.  Raises BadUsage and Unavailable."""
-    # A client needs two files, and a connection to the metrics port needs one.
+    """Start the built-in TCP forwarder that clients connect to.
+
+    Raises BadUsage and Unavailable.
+    """
+    # A client needs two file descriptors, and a connection to the metrics port needs one.
     reserved = MAX_CONNECTIONS // 2 if config.metrics_address else 0
     allowed = min(config.max_connections, max(1, connection_limit() - reserved))
     if allowed < config.max_connections:
@@ -93,7 +103,7 @@ def tcp_front(
 
 
 def etcd_front(post: Post[Event], config: ProxyConfig, etcd: Path, folder: Path) -> FrontProcess:
-    """Return the port that runs etcd's proxy in `folder`."""
+    """Return the command handler that runs etcd's proxy or gateway in `folder`."""
     address = _address(config, wildcard_as="127.0.0.1")
     return FrontProcess(post, folder=folder, binary=str(etcd), address=address)
 

@@ -35,7 +35,7 @@ class Monitor:
         self._inspect_files()
 
     def on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
-        """Log the step.  After each lookup, inspect the TLS files."""
+        """Update the status and log the step.  After a cluster lookup, inspect the TLS files."""
         self._status = evolve(self._status, model=step.model)
         if isinstance(event, ClusterFound | ClusterNotFound):
             self._inspect_files()
@@ -57,6 +57,10 @@ class Monitor:
             log.warning("running without metrics", extra={"why": str(error), "remedy": remedy})
 
     def _inspect_files(self) -> None:
+        """Update the status with the TLS files' expiry and any problem, and log changes.
+
+        `_rejection` names the file that explains why cluster lookups fail, if one does.
+        """
         files = self._files
         if files is None:
             return

@@ -11,7 +11,7 @@ from etcdmesos.version import VERSION
 
 
 def report_headers(framework: str, listen: str, files: ClientFiles | None) -> dict[str, str]:
-    """Return the headers for one GET /stats, with the expiry of the certificates now in use."""
+    """Return the headers that tell the scheduler this proxy's address, version and TLS expiry."""
     report = ProxyReport(
         framework=framework,
         host=as_word(socket.gethostname()),

@@ -13,12 +13,12 @@ log = get_logger("etcdmesos.proxy")
 
 
 def _destination(model: Model) -> tuple[str, tuple[str, ...]]:
-    """The cluster's ID and its members' addresses."""
+    """Return the ID and the endpoints of the cluster that the proxy forwards to."""
     return (model.cluster.cluster_id, model.cluster.endpoints) if model.cluster else ("", ())
 
 
 def _merges_watches(model: Model) -> bool:
-    """Whether the front merges the watches of clients that are different users."""
+    """Return whether grpc-proxy serves a cluster with auth, where it mixes up users' watches."""
     cluster, running = model.cluster, model.running
     if cluster is None or running is None or model.phase != "serving":
         return False
@@ -26,7 +26,7 @@ def _merges_watches(model: Model) -> bool:
 
 
 def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
-    """Log what the proxy waits for, and what the front does."""
+    """Log what changed in one step: the cluster, the server for clients (front), and routes."""
     model = step.model
     # A rejected certificate causes alternating errors twice a second, so log each only once.
     if model.lookup_failure not in ("", before.lookup_failure, *model.earlier_lookup_failures):
@@ -67,10 +67,12 @@ def _log_scheduler(old_failure: str | None, new_failure: str | None) -> None:
 
 
 def _log_check(event: MemberChecked, before: Model, model: Model) -> None:
+    """Log the result of a member's health check, if it differs from the previous one."""
     old, new = before.checks.get(event.endpoint), model.checks.get(event.endpoint)
     if new is None or (old is not None and old.condition is new.condition):
         return
     url = event.endpoint.url
+    # REACHABLE means that the proxy lacks a certificate, and can only test the connection.
     if old is None and event.condition is Condition.REACHABLE:
         log.info("clients must use TLS, because the proxy has no -cert-file", extra={"url": url})
     if not new.passing:

@@ -32,7 +32,10 @@ class AddressCheck:
                 self._check(master)
 
     def _check(self, master: str) -> None:
-        """Only the first master counts, because a later one may run on this machine."""
+        """Stop the scheduler if it reaches `master` from another address than it advertises.
+
+        Only the first master counts, because a later one may run on this machine.
+        """
         if self._checked:
             return
         self._checked = True

@@ -43,7 +43,7 @@ class AdminInterface:
         self._measuring = LoadMonitor(self._snapshot, history, setup.certificates.tls_identity)
 
     def on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
-        """Log a step.  Only the active scheduler measures, and writes the history."""
+        """Log a step.  Once this scheduler is active, start measuring load and saving events."""
         self._log_step(event, before, step)
         if step.model.may_change_record:
             self._measuring.start()
@@ -92,7 +92,7 @@ class AdminInterface:
         return f"{scheme}://{bracketed(addresses.advertised)}:{port}"
 
     def stop_recording(self) -> None:
-        """Write the remaining history, and stop measuring."""
+        """Save the remaining events, and stop measuring the cluster's load."""
         if self._keeper is not None:
             self._keeper.close()
         self._measuring.close()

@@ -26,7 +26,10 @@ class AdoptionPlan(NamedTuple):
 
 
 def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
-    """Check the programs as a real start does, then the cluster.  Raises BadUsage, Unavailable."""
+    """Do a dry run of -adopt, which takes over an etcd cluster that runs outside Mesos.
+
+    Checks the programs as a real start does, then the cluster.  Raises BadUsage and Unavailable.
+    """
     log_warnings(setup)
     with (
         closing(setup.master.sessions()) as sessions,
@@ -46,7 +49,7 @@ def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
 
 
 def inspect_cluster(settings: Settings, finder: Finder) -> AdoptionPlan:
-    """Query the cluster that `settings` would adopt, and apply the controller's rules to it."""
+    """Query the external cluster in -adopt, and return the steps or blockers for taking it over."""
     try:
         cluster = finder.find(settings.adopt)
     except GatewayError as error:

@@ -41,9 +41,9 @@ class ArtifactPort:
 def open_artifact_port(
     config: SchedulerConfig, programs: ProgramSet, addresses: Addresses, resources: ExitStack
 ) -> ArtifactPort:
-    """Serve `programs`, and those of earlier starts under names such as `etcd.1`.
+    """Start the HTTP server from which agents fetch `programs`, and executors exchange snapshots.
 
-    Raises BadUsage and Unavailable.
+    The programs of earlier starts get names such as `etcd.1`.  Raises BadUsage and Unavailable.
     """
     earlier = _keep_programs(config, programs)
     by_suffix = {"": programs} | {f".{number}": earlier[number] for number in earlier}
@@ -71,11 +71,13 @@ def open_artifact_port(
 
 
 def _files(programs: ProgramSet) -> list[tuple[str, Path]]:
+    """Return the download name and the local path of each program that agents fetch."""
     files = {EXECUTOR: programs.executor, "etcd": programs.etcd, RESTORER: programs.restorer}
     return [(name, path) for name, path in files.items() if path is not None]
 
 
 def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: str) -> Artifacts:
+    """Return the download URLs and hashes of `programs`, whose served names end in `suffix`."""
     restorer = None
     if programs.restorer is not None:
         restorer = Restorer(
@@ -94,7 +96,10 @@ def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: 
 
 
 def _identity(config: SchedulerConfig) -> Identity | None:
-    """Create the port's TLS identity, which encrypted backups and members in an image need."""
+    """Create a self-signed TLS identity if backups are encrypted or members use a container image.
+
+    In those cases, snapshots pass through the scheduler.
+    """
     if not (config.backup_public_key or config.backup_private_key_file or config.container_image):
         return None
     from etcdmesos.adapters.certificates.authority import self_signed  # slow to import
@@ -103,9 +108,9 @@ def _identity(config: SchedulerConfig) -> Identity | None:
 
 
 def _keep_programs(config: SchedulerConfig, current: ProgramSet) -> dict[int, ProgramSet]:
-    """Save `current` in -artifact-dir, and return the earlier sets, numbered from the newest.
+    """Save the `current` binaries in -artifact-dir, and return earlier ones, newest as number 1.
 
-    Programs that cannot be saved or used are missing for `rollout undo`, but the scheduler starts.
+    Errors are only logged: the scheduler still starts, but `rollout undo` lacks those binaries.
     """
     if not config.artifact_dir:
         return {}

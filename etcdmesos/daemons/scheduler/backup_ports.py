@@ -41,7 +41,7 @@ class BackupServices:
             self._following = ChangeRecorder(watcher(**setup.etcd_access), backups.open_target)
 
     def snapshots(self) -> Snapshots:
-        """Open the backups for a restore, which may also name another target."""
+        """Return a provider of snapshots for restores, from the backup target or another URL."""
         return Snapshots(
             tools=self._tools,
             opener=self._backups.open_target,
@@ -53,7 +53,10 @@ class BackupServices:
         )
 
     def ports(self, post: Post[Event], server: ArtifactPort) -> Iterator[CommandPort[Command]]:
-        """Build the ports.  A cluster without a target needs only the one for restores."""
+        """Build the command handlers (ports) for backups, the change log and restores.
+
+        A cluster without a backup target needs only the last.
+        """
         cluster, cache, target = self._config.cluster_name, self._cache, self._backups.open_target
         keys = self._backups.private_keys
         if target is not None and self._following is not None:

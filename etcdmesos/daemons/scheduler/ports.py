@@ -26,7 +26,7 @@ def mesos_ports(
     sandboxes: Sandboxes,
     admin_url: str,
 ) -> list[CommandPort[Command]]:
-    """Build the ports for the master and the agents.  They connect when they get a command."""
+    """Build the command handlers (ports) for the master and agents.  They connect on demand."""
     config, master = setup.config, setup.master
     framework = FrameworkDescription(
         name=config.framework,
@@ -64,7 +64,7 @@ def mesos_ports(
 
 
 def etcd_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Command]]:
-    """Build the ports for health checks, membership changes and maintenance."""
+    """Build the command handlers (ports) for health checks, membership changes and maintenance."""
     timeout, access = setup.config.probe_timeout_seconds, setup.etcd_access
     trial = setup.certificates.trial_member
     return [
@@ -75,7 +75,7 @@ def etcd_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Com
 
 
 def certificate_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Command]]:
-    """Build the port that signs members' keys, if there is a CA."""
+    """Build the command handler (port) that signs members' keys, if there is a CA."""
     if setup.certificates.authority is None:
         return []
     from etcdmesos.adapters.certificates.authority import CertificatePort  # slow to import

@@ -9,10 +9,12 @@ from etcdmesos.statemachine.step import Event, Exit, Step
 
 
 def completes_start(event: Event, before: Model, step: Step[Model, Record]) -> bool:
-    """Return whether the scheduler knows its role, and has read a record that fits its settings.
+    """Return whether this step makes the scheduler ready, for a supervisor such as systemd.
 
-    A supervisor stops a daemon that is not ready in time.  So neither Mesos nor etcd is required,
-    and a damaged record counts: in those outages, operators need the scheduler's status.
+    It must know whether it is active or a standby, and have read saved state (the record) that fits
+    its settings.  A supervisor stops a daemon that is not ready in time.  So neither Mesos nor etcd
+    is required, and a damaged record counts: in those outages, operators need the scheduler's
+    status.
     """
     if isinstance(event, LeaderSeen):
         return before.record.epoch > 0  # this standby has already read the active one's record

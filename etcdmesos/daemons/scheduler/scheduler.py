@@ -73,6 +73,7 @@ class Scheduler(Daemon):
         return StopAsked()
 
     def _start(self, resources: ExitStack) -> Runtime[Model, Record]:
+        """Open the storage and servers, attach the adapters, and join the schedulers' election."""
         setup, config, master = self._setup, self._setup.config, self._setup.master
         # With fork support, gRPC restarts its threads in our children, and may abort them.
         os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
@@ -86,7 +87,7 @@ class Scheduler(Daemon):
             programs = find_programs(config, setup.certificates)
             addresses = choose_addresses(config, detector)
             opening = pool.submit(open_artifact_port, config, programs, addresses, resources)
-            # The port copies and hashes the programs, which does not need Python's global lock.
+            # That thread copies and hashes the programs, which does not need Python's global lock.
             # These imports take about as long, so they run at the same time.
             from etcdmesos.cluster.controller import Controller
             from etcdmesos.daemons.scheduler.admin import AdminInterface
@@ -146,6 +147,7 @@ class Scheduler(Daemon):
             artifacts, elected=storage.election is not None, wall_clock=wall_clock()
         )
         store = storage.store
+        # `endings` stores notes about removed frameworks, until their backups are marked so.
         if storage.endings is not None:
             store = StoreWithEndings(
                 store, storage.endings, settings, lambda event: runtime.post(event)
@@ -168,12 +170,16 @@ class Scheduler(Daemon):
             self._report_ready()
 
     def _finish(self, outcome: Exit) -> Exit:
-        """Delete what is stored beside the record, if it is not needed any more."""
+        """Return the exit status, and delete stored data that is no longer needed.
+
+        After an uninstall, that includes the event history and the election's znodes.
+        """
         if self._address_check.error:
             return Exit(status=1, reason=self._address_check.error)
         assert self._runtime is not None
         model: Model = self._runtime.model
         if isinstance(self._storage.store, StoreWithEndings):
+            # A note about a removed framework is obsolete once its backups are marked.
             self._storage.store.drop_notes(model.endings.marked_origins)
         if model.settings.run_mode is RunMode.UNINSTALL and outcome.status == 0:
             self._admin.delete_history()

@@ -30,7 +30,7 @@ class Election(Protocol):
     """Chooses the one scheduler of a cluster that acts.  The others are standbys."""
 
     def start(self, post: Post[Event], contender: Contender, /) -> None:
-        """Join the election, and return at once.
+        """Join the schedulers' leader election, and return at once.
 
         Post LeadershipGained when this scheduler is elected, LeadershipSuspended while that cannot
         be confirmed, and LeadershipLost once another may be elected.  On a standby, post LeaderSeen
@@ -39,7 +39,7 @@ class Election(Protocol):
         ...
 
     def close(self) -> None:
-        """Leave the election, within a few seconds.  The scheduler has stopped acting."""
+        """Leave the schedulers' leader election within seconds.  This one has stopped acting."""
         ...
 
 
@@ -51,7 +51,9 @@ class ZooKeeperElection:
         self._resources = ExitStack()
 
     def start(self, post: Post[Event], contender: Contender, /) -> None:
+        """Join the schedulers' leader election, and watch which others take part."""
         if self._guarded:
+            # The guard sets the ACLs of the saved state before it passes on an election win.
             guard = RecordGuard(self._session, self._path, post)
             self._resources.callback(guard.close)
             post = guard.forward_election_event
@@ -66,7 +68,7 @@ class ZooKeeperElection:
         self._resources.close()
 
     def dissolve(self) -> None:
-        """Leave the election of an uninstalled cluster, and delete its znodes."""
+        """Leave the schedulers' leader election after an uninstall, and delete its znodes."""
         self.close()
         self._election.dissolve()
 
@@ -87,7 +89,10 @@ def open_storage(
     store: ErasableStore[Record] | None,
     election: Election | None,
 ) -> Storage:
-    """Open -zk-framework-persist for all that the caller has not supplied.  Raises BadUsage."""
+    """Open the schedulers' shared state, event history and election at -zk-framework-persist.
+
+    A `store` or `election` from the caller replaces the default one.  Raises BadUsage.
+    """
     name, url = setup.config.framework, setup.record_zookeeper
     if not setup.config.zk_framework_persist:
         return Storage(store=MemoryStore() if store is None else store, election=election)
@@ -105,6 +110,7 @@ def open_storage(
         directory = directory_of(setup.config.zk_framework_persist)
         file_store = FileStore(directory, name)  # creates the folder, also for the history
         if store is None and election is None:
+            # Without an election, a file lock keeps a second scheduler out.
             file_store.hold()
         return Storage(
             store=file_store if store is None else store,

@@ -95,7 +95,10 @@ class ChangeRecorder:
         return None if tail is None else tail.as_segment()
 
     def carry_out(self, command: Command) -> Event:
-        """Execute a command of the follower, and return the result.  Raises EtcdMesosError."""
+        """Read, discard or store the cluster's changes, as `command` says.
+
+        Raises EtcdMesosError.
+        """
         if isinstance(command, ReadChanges):
             return self._read(command)
         if isinstance(command, DiscardChanges):
@@ -124,7 +127,7 @@ class ChangeRecorder:
             watch[1].close()
 
     def _read(self, command: ReadChanges) -> Event:
-        """Watch the command's member, poll its revision, and report the state of the tail."""
+        """Watch the command's member, poll its revision, and report the revisions in memory."""
         tail = self._tail_for(command)
         cluster_id = command.cluster_id
         if self._watch is None or self._watch[0] != command.client_url:
@@ -143,14 +146,13 @@ class ChangeRecorder:
         return ChangesRead(cluster_id=cluster_id, tail=tail.state())
 
     def _tail_for(self, command: ReadChanges) -> Tail:
-        """Return the current tail, or a new one if the cluster changed or the log must restart."""
+        """Return the buffer of recent revisions, or a new one for another cluster or a restart."""
         tail = self._tail
         restart_at = command.restart_at
         if tail is not None and tail.cluster_id == command.cluster_id:
             state = tail.state()
-            if (
-                not restart_at or state.stored <= restart_at <= state.last
-            ):  # the watch has caught up meanwhile
+            # A requested restart is needless if the watch has reached that revision meanwhile.
+            if not restart_at or state.stored <= restart_at <= state.last:
                 return tail
         self.stop_watch()
         self._tail = Tail(command.cluster_id, restart_at, self._clock, self._tail_bytes)
@@ -169,7 +171,8 @@ class ChangeRecorder:
             logs[previous.name] = merge_extents(previous_extents)
             reached = last_reachable_revision(extents, base.revision)
             present = set(extents)
-            # Segments for other keys are not copied: the follower reads their revisions again.
+            # Copy only the segments that are known to be encrypted for the current keys.  The
+            # revisions of the others are read from etcd again.
             same_keys = key_fault(previous, command.public_keys, None) is None
             written = self._written if self._public_keys == command.public_keys else set()
             for extent in (
@@ -189,12 +192,13 @@ class ChangeRecorder:
         )
 
     def _store(self, command: StoreSegment, log: ChangeLog) -> Event:
-        """Write the tail's next segment to the target.  After a gap it is marked as resumed."""
+        """Upload the oldest unstored revisions in memory as one segment of the change log."""
         tail = self._tail
         if tail is None or tail.cluster_id != command.cluster_id:
             raise EtcdMesosError("the changes of that cluster are no longer in memory")
         segment = tail.next_segment(closed=command.closed)
         if 0 < self._newest_revision < segment.extent.after:
+            # Flag the gap before this segment, or a restore would take it for a lost segment.
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._public_keys)
         tail.mark_stored(segment)

@@ -30,8 +30,10 @@ class LogClock:
         """How the system clock differed at the last reading; None if it agreed."""
 
     def now(self) -> float:
-        """Return the Unix time without any unsettled step of the system clock, and update
-        `step`."""
+        """Return the Unix time, ignoring a jump of the system clock that was not adopted yet.
+
+        The jump is recorded in `self.step`, and `follow_step` adopts it if it lasts.
+        """
         with self._lock:
             before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
             steady = after + self._offset
@@ -48,9 +50,9 @@ class LogClock:
             return steady
 
     def follow_step(self, *, backwards: bool) -> float:
-        """Adopt a step that has lasted SETTLE_SECONDS, and return the seconds this clock moved.
+        """Adopt a jump of the system clock that has lasted SETTLE_SECONDS.  Return its size, or 0.
 
-        A step into the past is adopted only if `backwards` is true.
+        A jump into the past is adopted only if `backwards` is true.
         """
         now = self.now()
         with self._lock:

@@ -53,7 +53,7 @@ class ChangeLog:
         return {backup_name_of_file(folder, LOG_SUFFIX) for folder in self._target.folders()} - {""}
 
     def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
-        """Return the `extents` of each of these backups."""
+        """List the log segments in each of these backups' folders, as `extents` does for one."""
         # Only S3 has this method.  It is not a part of the protocol that other targets implement.
         if list_together := getattr(self._target, "files_in_folders", None):
             listings = list_together([backup + LOG_SUFFIX for backup in folders])
@@ -61,13 +61,14 @@ class ChangeLog:
         return read_each(folders, self.extents)
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
-        """Return the segments in a backup's folder, oldest first, except the suspect ones."""
+        """List a backup's log segments, oldest first, except those marked as possibly corrupt."""
         return _trusted_extents(self._target.below(backup + LOG_SUFFIX).files())
 
     def with_later_folders(self, backups: Sequence[str]) -> list[str]:
-        """Return `backups`, followed by the other log folders of their timeline after the first.
+        """Return `backups`, plus the same cluster's log folders that are newer than `backups[0]`.
 
-        The backups of those folders may have been deleted.
+        The same cluster means the same framework ID (origin) and generation.  A folder has the name
+        of its backup, which may have been deleted.
         """
         later = {
             folder
@@ -80,7 +81,10 @@ class ChangeLog:
         return [*backups, *sorted(later.difference(backups), key=backup_name_order)]
 
     def mark_suspect(self, backup: str, suspect: SuspectLog) -> None:
-        """Mark the segments that `suspect` covers, oldest first, so no restore gets past them."""
+        """Mark a backup's log segments in the range `suspect` as possibly corrupt.
+
+        The oldest is marked first, so that no restore gets past them.
+        """
         folder = self._target.below(backup + LOG_SUFFIX)
         for extent in self.extents(backup):
             if suspect.covers(suspect.cluster_id, extent):
@@ -110,7 +114,10 @@ class ChangeLog:
         return decode(content, cluster_id, extent)
 
     def write_hash(self, backup: str, agreed: DataHash) -> None:
-        """Store a hash that a majority reported after `backup`, encoded in the name of a file."""
+        """Save the data hash that a majority of the members reported after `backup` was taken.
+
+        The values are encoded in the name of a file in the backup's log folder.
+        """
         file = f"{agreed.revision}-{agreed.compact_revision}-{agreed.value}.hash"
         self._target.below(backup + LOG_SUFFIX).write(file, b"\n")
 
@@ -143,6 +150,7 @@ class ChangeLog:
             raise TargetFailed(f"{segment_path(backup, extent)} was damaged during the upload")
 
     def _read_raw(self, backup: str, extent: Extent) -> bytes:
+        """Download a segment without decrypting it.  Stop once it exceeds MAX_SEGMENT_BYTES."""
         content = bytearray()
         with self._target.below(backup + LOG_SUFFIX).read(
             extent.file, seconds=READ_SECONDS
@@ -155,7 +163,7 @@ class ChangeLog:
 
 
 def _trusted_extents(listing: Sequence[str]) -> tuple[Extent, ...]:
-    """Return the extents of the listed segments that have no suspect marker, oldest first."""
+    """Parse segments' file names, oldest first, skipping those marked as possibly corrupt."""
     files = set(listing)
     trusted = (file for file in files if file + SUSPECT not in files)
     return tuple(sorted(filter(None, map(Extent.from_file_name, trusted)), key=extent_order))

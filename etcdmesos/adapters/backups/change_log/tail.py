@@ -70,6 +70,7 @@ class Tail:
                 if number != self._last + 1:
                     continue
                 if now > self._until + UNWATCHED_SECONDS:
+                    # After such a silence, the write may be much older than its arrival.
                     self._unwatched.append((self._until, now))
                 revision = Revision(number, now, changes, leases)
                 self._revisions.append(revision)
@@ -83,14 +84,16 @@ class Tail:
                 self._drop_oldest()
 
     def _add_ttls(self, ttls: Sequence[Ttl]) -> None:
-        """Add lease TTLs to their revisions.  If one may be stored, queue its TTLs separately."""
+        """Attach lease TTLs, which are looked up later, to the buffered revisions that use them."""
         with self._lock:
+            # Revisions up to `_offered` may be uploaded already: the next segment gets their TTLs.
             self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._offered)
             for number, seconds in ttls_by_revision(ttls).items():
                 if (index := number - self._after - 1) >= 0:
                     self._revisions[index] = self._revisions[index].with_ttls(seconds)
 
     def _drop_oldest(self) -> None:
+        """Evict the oldest revision from memory.  If it was not stored yet, the log gets a gap."""
         oldest = self._revisions.popleft()
         self._after, self._since = oldest.number, oldest.at
         size = oldest.size
@@ -103,9 +106,9 @@ class Tail:
             self._unwatched.popleft()
 
     def confirm(self, revision: int, users: Users, at: float) -> None:
-        """Record the revision and the users that a member reported when it was polled at `at`.
+        """Record the revision and the etcd users that a member reported when polled at `at`.
 
-        If the tail has that revision, it is known to be complete up to that time.
+        If this buffer already has that revision, it is known to be complete up to that time.
         """
         with self._lock:
             if revision <= self._last:
@@ -114,6 +117,7 @@ class Tail:
                 self._users.append((self._until, users))
 
     def state(self) -> TailState:
+        """Summarize which revisions are in memory, and what still awaits upload."""
         with self._lock:
             step = self._clock.step
             return TailState(
@@ -132,11 +136,13 @@ class Tail:
     def next_segment(self, *, closed: bool = False) -> Segment:
         """Return a segment with the oldest unstored revisions, which may be none.
 
-        It is marked `closed` only if it has all of them.
+        `closed` means that the cluster has stopped accepting writes for a move.  The segment gets
+        that mark only if no unstored revision is left over.
         """
         with self._lock:
             if self._stored_step is not None:
-                # Segments that end at the same revision are ordered by their times.
+                # Adopt a lasting jump of the system clock.  Go back in time only with a new
+                # revision, because segments that end at the same one are ordered by their times.
                 self._shift_times(self._clock.follow_step(backwards=self._last > self._offered))
             newest_first = itertools.islice(reversed(self._revisions), self._last - self._stored)
             taken: list[Revision] = []
@@ -156,7 +162,10 @@ class Tail:
             )
 
     def _shift_times(self, seconds: float) -> None:
-        """Move all times with the clock.  From now on, earlier moments are found at the target."""
+        """Shift all timestamps in memory by `seconds`, after the log's clock was corrected.
+
+        Times before the end of the stored log can then be looked up only at the backup target.
+        """
         if not seconds:
             return
         self._revisions = deque(old._replace(at=old.at + seconds) for old in self._revisions)
@@ -183,6 +192,7 @@ class Tail:
     def _segment(
         self, revisions: Sequence[Revision], after: int, since: float, until: float, closed: bool
     ) -> Segment:
+        """Build a segment of `revisions`, which follow `after` and span `since` to `until`."""
         extent = Extent(
             after=after,
             last=after + len(revisions),

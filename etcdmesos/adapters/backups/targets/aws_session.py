@@ -58,6 +58,7 @@ class _ArchiveLoader:
         return self.load_data(f"{service_name}/{type_name}")
 
     def is_builtin_path(self, _path: str) -> bool:
+        """Tell botocore that every data file is its own, and not a user's override."""
         return True
 
 

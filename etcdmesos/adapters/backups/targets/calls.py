@@ -190,11 +190,13 @@ class _Backoff:
         self._failures: list[float] = []
 
     def limits(self) -> Limits:
+        """Return the timeouts for the next attempt, which gets only the time that remains."""
         return evolve(
             self._limits, total=self._deadline - time.monotonic(), reported_total=self._limits.total
         )
 
     def note_progress(self) -> None:
+        """Reset the retry count, because data has arrived."""
         self._failures.clear()
 
     def pause_or_raise(self, error: TargetBusy) -> None:
@@ -258,7 +260,7 @@ class _Download:
         yield from blocks
 
     def _resume_from_start(self, response: Response) -> Iterator[bytes]:
-        """Skip the bytes that were delivered, and check that they are the same."""
+        """Yield a repeated download, without the bytes already delivered, whose CRC must match."""
         blocks = response.blocks()
         skip = self._size
         checksum = 0

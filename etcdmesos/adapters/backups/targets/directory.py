@@ -53,6 +53,7 @@ class DirectoryTarget:
         )
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
+        """Check that the snapshot which an executor has written is visible to this scheduler."""
         if not (self._folder / file).is_file():
             raise TargetFailed(
                 "the snapshot is missing: do agents and this scheduler share this folder?"
@@ -87,6 +88,7 @@ class DirectoryTarget:
             ) from None
 
     def _scan(self) -> dict[str, bool]:
+        """Return for each name in the folder whether it is a subfolder; {} if it is missing."""
         with _translate_os_errors():
             try:
                 return {entry.name: entry.is_dir() for entry in os.scandir(self._folder)}
@@ -127,6 +129,7 @@ class DirectoryTarget:
                 path.unlink(missing_ok=True)
 
     def below(self, folder: str) -> Target:
+        """Return the target for the subfolder `folder`."""
         child = copy.copy(self)
         child._folder = self._folder / validated_subfolder(folder)
         return child

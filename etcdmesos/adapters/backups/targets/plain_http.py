@@ -125,6 +125,7 @@ class HttpTarget:
     def write(self, file: str, content: bytes) -> None:
         self.put_unlisted(file, content)
         if self._prefix:
+            # Another scheduler may overwrite a subfolder's index, so remember what to add again.
             self._recent.append((self._prefix, file))
         self._add_to_index(file)
 
@@ -137,6 +138,7 @@ class HttpTarget:
                 self._write_index(tuple(name for name in names if name != file))
 
     def below(self, folder: str) -> HttpTarget:
+        """Return the target for a subfolder, which is emulated by a prefix of file names."""
         child = copy.copy(self)
         child._prefix = f"{self._prefix}{validated_subfolder(folder)}."
         return child
@@ -151,6 +153,7 @@ class HttpTarget:
         self._update_folder_index(folder, exists=False)
 
     def _update_folder_index(self, folder: str, *, exists: bool) -> None:
+        """Add `folder` to the index of subfolders if `exists` is true, and remove it otherwise."""
         with _FOLDERS_LOCK:
             names = set(self.folders())
             if (folder in names) != exists:
@@ -160,6 +163,7 @@ class HttpTarget:
         return {file for prefix, file in tuple(self._recent) if prefix == self._prefix}
 
     def _forget_recent(self, *files: str) -> None:
+        """Remove `files` from the recently written ones, so that they are not indexed again."""
         with self._index_lock:
             for entry in tuple(self._recent):
                 if entry[0] == self._prefix and entry[1] in files:

@@ -215,6 +215,7 @@ class S3Target:
         return UploadTarget(means=Means.PUT, parts=parts, part_bytes=part_bytes)
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
+        """Complete a multipart upload.  A single PUT has no upload ID, and needs nothing more."""
         upload_id = _upload_id(upload)
         if not upload_id:
             return
@@ -261,7 +262,8 @@ class S3Target:
             return None if next_page else [key.removeprefix(root) for key in keys]
 
         if len(folders) > _FEW_FOLDERS:
-            # A store may time out on the delete markers of a group, and still list each folder.
+            # A store may time out on the delete markers of many folders at once.  Then fall back on
+            # one listing per folder.
             with contextlib.suppress(TargetFailed):
                 return list_in_groups(folders, all_paths, paths_if_few)
         return read_each(folders, lambda folder: self.below(folder).files())
@@ -314,6 +316,7 @@ class S3Target:
             yield blocks
 
     def _is_missing(self, file: str) -> bool:
+        """Return whether a listing proves that `file` is absent; False if the listing fails."""
         with contextlib.suppress(TargetFailed):
             return file not in self._list_names(file)
         return False
@@ -326,6 +329,7 @@ class S3Target:
             self._call("DELETE", file, f"deleting {file}", {})
 
     def below(self, folder: str) -> S3Target:
+        """Return the target for a subfolder, whose keys start with `CLUSTER.logs/FOLDER/`."""
         child = copy.copy(self)
         child._folder = f"{self._folder}{_SUBFOLDERS_SUFFIX}/{validated_subfolder(folder)}"
         return child
@@ -362,6 +366,7 @@ class S3Target:
         return upload_id
 
     def _abort(self, file: str, upload_id: str) -> None:
+        """Abort a multipart upload, and delete the object that holds its ID."""
         action = f"aborting the upload of {file}"
         with contextlib.suppress(NotThere):
             self._call("DELETE", file, action, {"uploadId": upload_id})
@@ -402,6 +407,7 @@ class S3Target:
         return f"{self._folder}/{file}" if self._folder else file
 
     def _route(self) -> _Route:
+        """Return the bucket's endpoint and region: as S3 corrected them, or else as configured."""
         return _corrected_routes.get((self._configured_route, self._bucket), self._configured_route)
 
     def _follow_region(self, used: _Route, action: str, response: Response, body: bytes) -> None:

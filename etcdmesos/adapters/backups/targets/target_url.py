@@ -173,6 +173,7 @@ class _Reopened:
             return self._target
 
     def below(self, folder: str) -> Target:
+        """Return a subfolder's target, which also picks up changed credentials."""
         return cast(Target, _ReopenedBelow(self, folder))
 
 
@@ -207,6 +208,7 @@ def _open_target(access: Access, cluster: str) -> Target:
         return WebHdfsTarget(url.host, folder, user=url.user, delegation=token)
     if url.scheme == "file":
         return DirectoryTarget(Path(folder), access.members_user)
+    # For HTTP, a second line of credentials is for executors.  Without it they use the first.
     scheduler_auth = access.secrets[0] if access.secrets else ""
     executor_auth = access.secrets[-1] if access.secrets else ""
     base = f"{url.scheme}://{url.host}{quote(folder, safe=SAFE_PATH_CHARS)}"

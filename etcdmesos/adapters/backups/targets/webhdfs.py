@@ -142,6 +142,7 @@ class WebHdfsTarget:
             except TargetFailed:
                 pass  # servers and gateways reject an unknown operation in different ways
         entries = with_retries(self._list_unpaged, LISTING_LIMITS)
+        # Paging fails for a missing folder too, so only entries prove that it is unsupported.
         if entries:
             self._root._has_pages = False
         return entries
@@ -251,9 +252,10 @@ class WebHdfsTarget:
         with_retries(partial(self._call, "DELETE", file, f"deleting {file}", {"op": "DELETE"}))
 
     def below(self, folder: str) -> WebHdfsTarget:
-        below = copy.copy(self)
-        below._folder = f"{self._folder}/{quote(validated_subfolder(folder))}"
-        return below
+        """Return the target for the subfolder `folder`."""
+        child = copy.copy(self)
+        child._folder = f"{self._folder}/{quote(validated_subfolder(folder))}"
+        return child
 
     def nearest_existing(self) -> WebHdfsTarget:
         """Return the target for this folder if it exists, or else for its nearest parent."""
@@ -393,9 +395,10 @@ def _translate_parse_errors(action: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _classifying_403() -> Iterator[None]:
-    """Let Withheld pass only for a file's permissions, because it marks a backup as damaged.
+    """Reclassify an HTTP 403 (Withheld) from Hadoop, unless a file's permissions caused it.
 
-    Hadoop reports every IOException with 403, including safe mode and unavailable DataNodes.
+    Withheld marks a backup as damaged.  But Hadoop reports every IOException with 403, including
+    safe mode and unavailable DataNodes.
     """
     try:
         yield
@@ -410,6 +413,7 @@ def _classifying_403() -> Iterator[None]:
 
 
 def _entry(status: Any) -> Entry:
+    """Return the name in a WebHDFS FileStatus, and whether it is a folder."""
     return str(status["pathSuffix"]), status.get("type") == "DIRECTORY"
 
 
