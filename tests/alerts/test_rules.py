@@ -59,7 +59,7 @@ def test_a_standby_that_keeps_changing_its_address_without_responding_pages():
 
 
 @pytest.mark.parametrize("name", ["etcd-shop-members", "etcd-shop-proxies", "etcd-other", "web"])
-def test_other_programs_may_restart_and_leave(name):
+def test_no_alert_fires_when_a_program_of_another_job_restarts_or_disappears(name):
     pages = [f"process_start_time_seconds {30 * index}" for index in range(10)]
     assert_alerts(Job(scrapes={"a": pages + [None] * 10}, start=0.0, interval=30, name=name))
 
@@ -85,12 +85,12 @@ def test_no_alert_selects_the_role_label_that_a_target_can_replace():
     assert not [rule["alert"] for rule in RULES if "etcd_mesos_role{" in rule["expr"]]
 
 
-def test_every_verdict_and_phase_has_a_case():
+def test_the_alert_scenarios_cover_every_health_state_and_cluster_phase():
     assert {case.verdict for case in CASES.values()} == {state.value for state in State}
     assert {case.phase for case in CASES.values()} == set(PHASES)
 
 
-def test_every_rule_fires_in_a_case():
+def test_every_alert_rule_fires_in_at_least_one_test_scenario():
     tested = {("ticket", SEVERAL_ACTIVE)}
     for case in (*CASES.values(), *PROXY_CASES.values(), *RESTART_CASES.values()):
         tested |= {("page", name) for name in case.pages.split()}
@@ -104,7 +104,7 @@ def test_a_healthy_cluster_neither_hides_nor_shares_the_alerts_of_another(name):
     assert_alerts(case.scrape(), healthy, pages=case.pages, tickets=case.tickets)
 
 
-def test_two_clusters_in_one_job_raise_a_ticket():
+def test_two_clusters_in_one_prometheus_job_fire_the_alert_for_several_active_schedulers():
     job, other = CASES["takeover"].scrape(), CASES["rollout"].scrape()
     renamed = {f"other-{instance}": pages for instance, pages in other.scrapes.items()}
     assert_alerts(evolve(job, scrapes={**job.scrapes, **renamed}), tickets=SEVERAL_ACTIVE)

@@ -72,7 +72,9 @@ def test_applications_work_when_the_leaders_machine_vanishes(etcd, check_undistu
     check_undisturbed()
 
 
-def test_one_deleted_object_is_restored(etcd, kubernetes, check_undisturbed):
+def test_one_deleted_kubernetes_object_is_restored_without_changing_others(
+    etcd, kubernetes, check_undisturbed
+):
     """`app` returns as it was.  `app-2`, whose key has the same prefix, keeps a later change."""
     server = kubernetes.server
     server.create("app-2", "old")
@@ -114,7 +116,7 @@ def test_applications_recover_after_a_reseed(etcd, kubernetes, database):
     database.check()
 
 
-def test_failsafe_mode_keeps_the_primary_during_a_reseed(etcd, kubernetes, database):
+def test_failsafe_mode_keeps_the_postgresql_primary_during_a_reseed(etcd, kubernetes, database):
     """With `failsafe_mode`, PostgreSQL keeps its primary even while etcd has no quorum."""
     database.configure(failsafe_mode=True)
     database.check()

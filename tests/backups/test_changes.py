@@ -70,7 +70,7 @@ def test_a_segment_under_another_name_or_cluster_is_refused(segment):
             decode(encode(segment), cluster_id, extent)
 
 
-def test_a_segment_of_the_first_format_is_read():
+def test_a_change_log_segment_in_format_version_1_can_be_read():
     content = bytes.fromhex(
         "7b22666f726d6174223a20312c2022636c75737465725f6964223a20226331222c202266696c65223a202237"
         "2d382d313030302d323530302e736567222c20227573657273223a205b5b312e302c20332c20747275655d5d"
@@ -109,7 +109,7 @@ def test_the_log_reaches_up_to_the_first_missing_revision(pieces, revision):
     )
 
 
-def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():
+def test_after_a_change_log_gap_the_next_restorable_range_starts_at_a_backup():
     def backup(number, revision):
         made = backed_up.manifest(backed_up.name_at(number))
         return evolve(made, revision=revision, taken_at=float(revision))
@@ -129,6 +129,6 @@ def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():
 
 
 @pytest.mark.parametrize("users", [Users(3, True), Users(0, None)])
-def test_a_manifest_with_users_is_read_back(users):
+def test_a_manifest_keeps_etcds_auth_state_through_encoding_and_decoding(users):
     made = evolve(backed_up.manifest(backed_up.name_at(0)), users=users)
     assert manifest.decode(manifest.encode(made), made.cluster, made.name) == made

@@ -55,7 +55,7 @@ def leftover(age: float, number: int, revision: int) -> Manifest:
     return evolve(manifest(age, number=number, revision=revision, survivor=True), leftover=True)
 
 
-def test_a_leftover_is_only_restored_by_name() -> None:
+def test_a_backup_of_a_former_members_data_is_restored_only_if_requested_by_name() -> None:
     """This holds even if its revision exceeds that of a reseeded cluster without new writes."""
     unwritten = evolve(manifest(50.0, revision=10**9), generation=2, unchanged_from=10)
     left = leftover(1.0, 1, 47)
@@ -66,6 +66,6 @@ def test_a_leftover_is_only_restored_by_name() -> None:
         choose(catalogue(left), Source(), OURS)
 
 
-def test_leftover_backups_expire_after_a_day_except_the_highest_revision() -> None:
+def test_backups_of_former_members_expire_after_a_day_except_the_highest_revision() -> None:
     best, young, old = leftover(9 * DAY, 1, 47), leftover(DAY - 1, 2, 40), leftover(DAY + 1, 3, 41)
     assert expired(catalogue(manifest(1.0), best, young, old), Keep(count=1), OURS) == (old.name,)

@@ -142,7 +142,7 @@ LATEST = {
 
 
 @pytest.mark.parametrize("case", LATEST)
-def test_latest_is_chosen_by_the_contents_of_the_timelines(store, case):
+def test_latest_picks_between_two_clusters_backups_by_their_data_or_fails_as_ambiguous(store, case):
     first, since, moment, second, expected = LATEST[case]
     _, older = store.run("first", 1000, 2, **first)
     [newer] = store.run("second", since, source=moment and store.plan(moment), **second)
@@ -155,14 +155,16 @@ def test_latest_is_chosen_by_the_contents_of_the_timelines(store, case):
 
 @pytest.mark.parametrize("life", [{}, IDLE, GONE, IDLE | GONE, {"owner": ""}])
 @pytest.mark.parametrize("origin", ["", origin_of("try")])
-def test_a_later_moment_can_be_restored_after_restoring_too_early_a_one(store, life, origin):
+def test_restoring_an_early_point_in_time_does_not_prevent_restoring_a_later_one(
+    store, life, origin
+):
     store.run("first", 1000, 2, **GONE)
     store.run("try", 2000, source=store.plan(EARLY), **life)
     for moment in (Moment(time=1150), Moment(revision=151)):
         assert store.restored(moment, owner="prod", origin=origin) == ("first", 151)
 
 
-def test_a_copy_does_not_inherit_the_later_writes_of_its_source(store):
+def test_a_cloned_cluster_is_not_restored_with_writes_that_its_source_made_later(store):
     *_, last = store.run("source", 1000, 5)
     store.run("copy", 1010, source=store.plan(EARLY))
     for moment in (Moment(time=1450), Moment(revision=451)):
@@ -170,7 +172,7 @@ def test_a_copy_does_not_inherit_the_later_writes_of_its_source(store):
             store.plan(moment, origin=origin_of("copy"))
 
 
-def test_the_log_is_found_without_its_backups(store):
+def test_the_change_log_is_still_replayed_if_the_backups_that_it_belongs_to_are_missing(store):
     _, *lost = store.run("prod", 1000, 6)
     del store.backups[1:]
     assert store.restored() == ("prod", 601)
@@ -204,7 +206,7 @@ def test_the_number_of_listings_does_not_grow_with_the_history(busy):
     assert listed(1440) == listed(48) < 30
 
 
-def test_a_time_that_occurs_twice_is_refused_however_many_backups_lie_between(store):
+def test_a_restore_time_made_ambiguous_by_a_clock_change_is_refused_across_many_backups(store):
     store.run("prod", 1000, 40)
     store.run("prod", 2001, 40, revision=4001)
     with pytest.raises(NoSuchBackup, match="clock was changed"):

@@ -82,7 +82,7 @@ def test_extra_backups_do_not_push_out_scheduled_ones(apart: float) -> None:
     assert gone == (scheduled[48].name,)
 
 
-def test_a_count_keeps_its_period_when_extra_backups_replace_the_schedule() -> None:
+def test_retention_by_count_covers_the_same_period_if_backups_are_taken_more_often() -> None:
     made = [manifest(n * INTERVAL / 4, number=n) for n in range(190)]
     gone = expired(catalogue(*made), Keep(count=48), OURS, interval=INTERVAL)
     assert gone == (made[47 * 4 + 1].name,)
@@ -90,7 +90,9 @@ def test_a_count_keeps_its_period_when_extra_backups_replace_the_schedule() -> N
 
 @pytest.mark.parametrize("keep", [Keep(count=3), Keep(seconds=2.5 * DAY)])
 @pytest.mark.parametrize("fault", ["failed drill", "no snapshot", "no manifest", "no quorum"])
-def test_the_period_starts_with_a_sound_backup_and_has_no_hole(keep: Keep, fault: str) -> None:
+def test_an_older_backup_is_kept_if_the_first_one_of_the_retention_period_is_unusable(
+    keep: Keep, fault: str
+) -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
     bad = made.pop(2)
     failed = Drill(backup=bad.name, at=NOW, seconds=1.0, failure="is damaged")
@@ -117,14 +119,14 @@ def test_an_old_unfinished_upload_expires_once_a_newer_backup_exists() -> None:
     assert expired(catalogue(manifest(60.0), unfinished=young), Keep(count=9), OURS) == ()
 
 
-def test_the_log_of_a_lost_manifest_stays_as_long_as_the_next_backup_may_need_it() -> None:
+def test_a_change_log_without_a_manifest_is_kept_as_long_as_the_next_backup_is() -> None:
     newest, following, lost = (manifest(DAY * (n + 1), number=n) for n in range(3))
     listed = catalogue(newest, following, unfinished=((lost.name, lost.taken_at),))
     assert expired(listed, Keep(count=2), OURS) == ()
     assert expired(listed, Keep(count=1), OURS) == (lost.name, following.name)
 
 
-def test_the_last_backup_with_quorum_is_kept_beside_the_survivors_backups() -> None:
+def test_the_last_backup_before_quorum_loss_is_kept_alongside_those_taken_after_it() -> None:
     """A survivor's backup may lack writes that the earlier backup has."""
     whole = manifest(DAY * 2, number=1)
     survivors = [manifest(DAY, number=n, revision=2, survivor=True) for n in (2, 3)]
@@ -221,14 +223,14 @@ def test_days_without_a_backup_do_not_count() -> None:
     assert left_by("daily=3", *made) == made[-3:]
 
 
-def test_a_backup_without_quorum_does_not_displace_the_backup_of_its_day() -> None:
+def test_daily_retention_prefers_a_normal_backup_to_one_taken_after_quorum_loss() -> None:
     whole = taken_on("2026-11-01 12:00", 2)
     survivor = taken_on("2026-11-01 13:00", 3, survivor=True)
     newest = taken_on("2026-11-02 12:00", 4)
     assert left_by("daily=2", whole, survivor, newest) == [whole, newest]
 
 
-def test_backups_dated_in_the_future_do_not_fill_a_tier() -> None:
+def test_backups_dated_in_the_future_do_not_count_towards_daily_retention() -> None:
     days = ("2026-11-01", "2026-11-02", "2031-01-01", "2031-01-02")
     made = [taken_on(day, n + 2) for n, day in enumerate(days)]
     assert left_by("daily=2", *made) == made
@@ -345,7 +347,9 @@ def test_keeps_the_last_backups_that_passed_a_drill() -> None:
 
 
 @pytest.mark.parametrize("keep", [Keep(count=1), Keep(daily=1)])
-def test_a_backup_before_a_restore_does_not_push_out_its_source(keep: Keep) -> None:
+def test_the_safety_backup_before_a_restore_does_not_expire_the_backup_being_restored(
+    keep: Keep,
+) -> None:
     older, source = manifest(3 * DAY, number=1), manifest(2 * DAY, number=2)
     before = evolve(manifest(0.0, number=3), before_restore=True)
     assert expired(catalogue(before, source, older), keep, OURS) == (older.name,)

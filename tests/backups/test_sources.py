@@ -131,7 +131,7 @@ def test_latest_is_chosen_by_generation_and_revision_not_by_time() -> None:
     assert choose(catalogue(ahead, more, grown), Source(), OURS) == grown
 
 
-def test_a_cluster_without_client_writes_does_not_displace_newer_data() -> None:
+def test_latest_prefers_a_backup_with_client_writes_to_a_later_one_without_any() -> None:
     """Such a cluster was started empty by mistake, or reseeded from an older copy."""
     good, empty = manifest(1, revision=51), manifest(2, OTHERS, revision=1)
     assert choose(catalogue(good, empty), Source(), "") == good
@@ -169,7 +169,7 @@ def test_a_broken_newest_manifest_is_not_skipped_silently() -> None:
     assert choose(known, Source(name=older.name), OURS) == older
 
 
-def test_a_survivors_backup_is_chosen_unless_one_with_quorum_is_ahead() -> None:
+def test_a_backup_taken_after_quorum_loss_is_chosen_unless_another_has_more_writes() -> None:
     """The survivor may have been lagging when the majority died."""
     quorums, survivors = manifest(1, revision=5), evolve(manifest(2, revision=7), survivor=True)
     assert choose(catalogue(survivors, quorums), Source(), OURS) == survivors
@@ -185,7 +185,7 @@ def test_the_error_says_that_no_backup_exists() -> None:
         choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
 
 
-def test_a_backup_before_a_restore_is_not_the_latest_for_a_running_cluster() -> None:
+def test_latest_skips_the_safety_backup_of_a_restore_if_the_cluster_is_running() -> None:
     good, before = manifest(1, revision=5), evolve(manifest(2, revision=6), before_restore=True)
     both = catalogue(before, good)
     assert choose(both, Source(), OURS, living=True) == good

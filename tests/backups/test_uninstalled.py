@@ -7,7 +7,7 @@ from etcdmesos.backups.uninstalled import marked_origins, marker_file_name
 FILES = ["20260101T120000Z-aaaaaaaa-g1-e1.json", "20260102T120000Z-bbbbbbbb-g1-e1.json"]
 
 
-def test_a_later_backup_cancels_the_marker_even_if_the_clock_went_back():
+def test_a_later_backup_cancels_the_uninstall_marker_even_if_the_clock_went_back():
     files = [*FILES, marker_file_name(FILES, "aaaaaaaa")]
     assert marked_origins(files) == {"aaaaaaaa"}
     files.append("20250101T120000Z-aaaaaaaa-g1-e2.json")
@@ -15,5 +15,5 @@ def test_a_later_backup_cancels_the_marker_even_if_the_clock_went_back():
     assert marked_origins([*files, marker_file_name(files, "aaaaaaaa")]) == {"aaaaaaaa"}
 
 
-def test_a_framework_without_backups_gets_no_marker():
+def test_a_framework_without_backups_gets_no_uninstall_marker():
     assert not marker_file_name(FILES, "cccccccc")

@@ -251,7 +251,7 @@ def test_an_exiting_scheduler_stores_its_buffered_changes(site):
     assert site.restorable() == site.etcd.revision
 
 
-def test_a_backup_does_not_need_the_folder_of_the_one_before(site):
+def test_a_backup_restores_every_write_without_the_previous_backups_change_log(site):
     site.run(10, writes_per_tick=1)
     first, second = site.backups[0], site.back_up()
     site.backups = (first,)
@@ -288,7 +288,7 @@ def test_the_log_does_not_call_the_cluster_idle_while_the_watch_catches_up(site)
     assert site.restorable() == site.etcd.revision
 
 
-def test_a_read_that_is_reported_before_an_earlier_store_shows_no_gap(site):
+def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site):
     site.start_scheduler()
     site.write(500)
     site.store_delay = 1.5
@@ -327,7 +327,7 @@ def test_a_marked_gap_is_not_mistaken_for_a_missing_segment(site):
     assert site.plan(Source()).revision > before  # now the gap counts as a missing segment
 
 
-def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
+def test_a_change_log_gap_is_recorded_even_if_the_scheduler_exits_right_after_it(site):
     site.run(9, writes_per_tick=1)
     site.run(10)
     before, site.obliges = site.etcd.revision, False
@@ -340,7 +340,7 @@ def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
     assert sum("-resumed" in one.name for one in site.segments()) == 1
 
 
-def test_a_change_of_users_leads_to_one_new_backup(site):
+def test_a_change_of_etcd_users_triggers_one_new_backup(site):
     site.etcd.users = Users(1, True)
     site.run(60)
     assert site.requests == 1
@@ -354,13 +354,13 @@ def test_users_that_changed_while_no_scheduler_ran_lead_to_a_backup(site):
     assert site.requests == 1
 
 
-def test_requests_for_a_backup_slow_down(site):
+def test_unanswered_requests_for_a_new_backup_are_repeated_with_backoff(site):
     site.obliges, site.etcd.users = False, Users(2, False)
     site.run(1800)
     assert 5 <= site.requests <= 12
 
 
-def test_a_long_log_leads_to_a_new_backup(site):
+def test_a_change_log_that_reaches_its_segment_limit_triggers_a_new_backup(site):
     site.follower = with_fields(site.follower, {"segments": MAX_SEGMENTS_PER_BACKUP - 1})
     site.run(30, writes_per_tick=1)
     assert site.requests == 1
@@ -390,14 +390,14 @@ def test_memory_is_bounded_while_the_target_is_down_and_keeps_the_newest(tmp_pat
     assert (site.restorable(), site.requests) == (site.etcd.revision, 1)
 
 
-def test_a_burst_is_cut_into_segments_at_once(site):
+def test_a_burst_of_large_writes_is_stored_at_once_in_bounded_segments(site):
     site.write(40, size=1024 * 1024)
     site.run(1.5)
     assert site.restorable() == site.etcd.revision
     assert max(one.stat().st_size for one in site.segments()) < 10 * 1024 * 1024
 
 
-def test_the_old_cluster_is_stored_to_its_end_after_a_restore(site):
+def test_the_last_writes_of_a_cluster_are_still_stored_after_a_restore_replaces_it(site):
     site.run(2, writes_per_tick=1)
     site.run(1)
     old, backup = site.etcd, site.backups[0]
@@ -411,7 +411,7 @@ def test_the_old_cluster_is_stored_to_its_end_after_a_restore(site):
     assert site.restorable() == site.etcd.revision
 
 
-def test_the_closed_mark_is_set_on_close_and_cleared_on_reopen(site):
+def test_the_change_log_records_when_the_cluster_becomes_read_only_and_writable_again(site):
     def closed():
         return site.stored_log().windows()[-1].closed
 
@@ -449,7 +449,7 @@ def test_segments_for_other_keys_are_not_copied_to_a_new_backup(site):
     assert site.restorable(keys=age.PrivateKeys(read=lambda: [str(key)])) == site.etcd.revision
 
 
-def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
+def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_used(site):
     site.run(10, writes_per_tick=1)
     site.etcd.up, seen, cut_at = False, site.etcd.revision, site.unix_time()
     site.run(30, writes_per_tick=1)
@@ -461,7 +461,7 @@ def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
     assert site.plan(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
 
 
-def test_backup_requests_of_a_closing_cluster_are_frequent_but_limited(site):
+def test_while_a_cluster_is_made_read_only_backups_are_requested_about_every_5_seconds(site):
     site.obliges, site.closed_at = False, site.etcd.revision
     site.etcd.users = Users(2, True)
     site.run(60)
@@ -477,7 +477,7 @@ def stored_ttls(site, revision):
 
 
 @pytest.mark.parametrize("writes", [0, 1])
-def test_late_ttls_are_restored_from_later_segments(site, writes):
+def test_lease_ttls_that_were_fetched_late_are_restored_from_later_segments(site, writes):
     """Fetching the TTLs takes 30 s, and continues across a new watch and a new backup."""
     site.etcd.ttls = {lease: 1000 + lease for lease in range(1, 3001)}
     site.write(leases=site.etcd.ttls)
@@ -499,7 +499,7 @@ def test_a_reused_lease_id_has_the_ttl_of_each_grant(site):
     assert [stored_ttls(site, 2), stored_ttls(site, 3)] == [{7: 5}, {7: 3600}]
 
 
-def test_the_closed_mark_waits_for_ttls(site):
+def test_a_read_only_clusters_log_is_marked_complete_only_after_lease_ttls_are_stored(site):
     site.write(leases=[7])
     site.closed_at = site.etcd.revision
     site.run(10)
@@ -510,7 +510,7 @@ def test_the_closed_mark_waits_for_ttls(site):
     assert stored_ttls(site, 2) == {7: 600}
 
 
-def test_unknown_users_need_a_backup_only_once_they_are_known_again(site):
+def test_an_unreadable_auth_state_triggers_a_backup_only_once_it_is_readable_again(site):
     site.etcd.users = Users(0, None)
     site.run(20, writes_per_tick=1)
     site.back_up()
@@ -559,7 +559,7 @@ def test_a_brief_clock_step_does_not_shift_restore_times(site, step):
 
 
 @STEPS
-def test_times_are_refused_until_a_corrected_clock_has_settled(tmp_path, step):
+def test_restoring_by_time_is_refused_until_a_corrected_clock_has_settled(tmp_path, step):
     site = Site(tmp_path)
     site.clock_error = step
     site.start_scheduler()
@@ -578,7 +578,7 @@ def test_times_are_refused_until_a_corrected_clock_has_settled(tmp_path, step):
     assert site.follower.complete_until <= site.unix_time()
 
 
-def test_a_time_that_two_schedulers_have_used_is_refused(site):
+def test_restoring_to_a_time_that_clock_skew_between_schedulers_made_ambiguous_fails(site):
     wanted = moments(site, 40)
     moments(site, 8)
     twice = moments(site, 32)

@@ -22,26 +22,28 @@ def compared(*flipped: str, finding: str = "") -> Corruption:
     return corruption
 
 
-def test_accepts_a_report_of_the_flipped_member(tmp_path: Path) -> None:
+def test_reporting_the_deliberately_corrupted_member_is_not_a_violation(tmp_path: Path) -> None:
     assert not list(compared("etcd-1", finding=DIFFERS).violations([DIFFERS], tmp_path))
     assert not list(compared().violations(["etcd-1 leads"], tmp_path))
 
 
 @pytest.mark.parametrize("text", [DIFFERS, SPLIT, ALARM])
-def test_any_report_without_a_flip_is_a_violation(tmp_path: Path, text: str) -> None:
+def test_reporting_corruption_when_none_was_injected_is_a_violation(
+    tmp_path: Path, text: str
+) -> None:
     expected = [f"a false report of corruption: {text}"]
     assert list(compared().violations([text], tmp_path)) == expected
     assert list(compared(finding=text).violations([], tmp_path)) == expected
 
 
-def test_a_report_of_another_member_is_a_violation(tmp_path: Path) -> None:
+def test_reporting_the_wrong_member_as_corrupt_is_a_violation(tmp_path: Path) -> None:
     assert list(compared("etcd-10").violations([DIFFERS], tmp_path)) == [
         f"a false report of corruption: {DIFFERS}",
         "the wrong value of etcd-10 was never reported",
     ]
 
 
-def test_a_run_without_comparisons_is_a_violation(tmp_path: Path) -> None:
+def test_a_run_that_never_compared_the_members_data_is_a_violation(tmp_path: Path) -> None:
     assert list(Corruption().violations([], tmp_path)) == ["the members' data was never compared"]
 
 

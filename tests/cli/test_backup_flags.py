@@ -137,7 +137,7 @@ def test_restore_flags_reach_the_settings() -> None:
     assert restoring("-backup-url=s3://b", "-restore-policy=auto").automatic
 
 
-def test_restore_at_sets_the_moment_only_together_with_restore_from() -> None:
+def test_the_restore_at_flag_applies_only_together_with_the_restore_from_flag() -> None:
     given = ("-backup-url=s3://b", "-restore-from=latest")
     assert restoring(*given, "-restore-at=7").source == Source(at=Moment(revision=7))
     assert restoring(*given, "-restore-at=").source == Source()

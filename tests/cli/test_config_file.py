@@ -73,7 +73,7 @@ def test_flags_replace_variables_which_replace_the_file(parse):
     assert parse("restore-from: latest", "-restore-from=")["restore_from"] == ""
 
 
-def test_the_variable_names_the_file_unless_the_flag_does(file):
+def test_the_config_flag_overrides_the_config_environment_variable(file):
     file.write_text(SAMPLE)
     environment = {"ETCD_MESOS_CONFIG": str(file)}
     assert scheduler_flags.parse([], environment)["cluster_name"] == "shop"
@@ -152,7 +152,7 @@ def test_huge_missing_binary_and_unrelated_files_are_refused(parse, tmp_path):
         parse("root:hunter2")
 
 
-def test_the_proxy_has_its_own_keys(file):
+def test_the_proxy_validates_its_own_config_keys_and_rejects_scheduler_keys(file):
     for line, error in (
         ("max-connections: 0", ":2: -max-connections must be at least 1"),
         ("backup-url: file:///b", ":2: this program does not read 'backup-url'"),
@@ -162,7 +162,7 @@ def test_the_proxy_has_its_own_keys(file):
             proxy.run([f"-config={file}"])
 
 
-def test_config_makes_no_abbreviation_ambiguous():
+def test_the_config_flag_does_not_make_an_abbreviation_of_connect_timeout_ambiguous():
     """Whether argparse accepts abbreviations depends on Python's version."""
     with pytest.raises(BadUsage, match=r"^(-connect-timeout: 'x' is not a time|unrecognized)"):
         proxy.run(["-con", "x"])

@@ -77,7 +77,7 @@ def test_derived_raft_log_options_are_accepted_and_fit_the_memory_limit(
     assert 0 < kept * 1.5 < memory * 2 / 3
 
 
-def test_the_trial_includes_derived_options() -> None:
+def test_the_trial_start_of_etcd_includes_the_options_that_the_scheduler_adds() -> None:
     """etcd 3.4 that claims to be 3.5.30 gets an option that it does not have."""
     for options in ([], ["--log-level=error"]):
         with pytest.raises(BadUsage, match=r"^-etcd-bin=.*not defined: -experimental-snapshot-cat"):
@@ -151,7 +151,7 @@ def test_a_valid_member_passes_the_trial_with_and_without_tls(
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
 
 
-def test_the_trial_is_skipped_without_a_temporary_folder(
+def test_the_trial_start_of_etcd_is_skipped_without_a_temporary_folder(
     authority, tmp_path, monkeypatch, caplog
 ) -> None:
     """This is not an error, because members run on other machines."""

@@ -49,7 +49,7 @@ def test_a_flag_takes_one_or_two_dashes_and_an_equals_sign_or_a_space(
     assert parse(*arguments)["cluster_size"] == 5
 
 
-def test_an_underscore_is_part_of_a_name() -> None:
+def test_a_flag_name_may_contain_an_underscore() -> None:
     """The original etcd-mesos spells `-log_dir` this way."""
     assert parse("-log_dir=/x")["log_dir"] == "/x"
 

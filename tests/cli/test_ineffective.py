@@ -12,7 +12,7 @@ def warnings(*arguments: str, **environment: str) -> list[str]:
     return flags.no_effect_warnings(scheduler_flags.FLAGS, values, environment)
 
 
-def test_obsolete_flags_of_the_original_are_accepted_with_one_warning() -> None:
+def test_obsolete_flags_of_the_original_etcd_mesos_are_accepted_with_one_warning() -> None:
     """The first command line is from the Dockerfile of the original etcd-mesos."""
     (line,) = warnings("-alsologtostderr=true", "-v=1", "-driver-port=0", "-reseed-timeout=240")
     assert line.startswith("-alsologtostderr, -v, -driver-port: ignored; the log goes to")
@@ -33,7 +33,7 @@ def test_a_flag_without_its_prerequisite_gets_a_warning() -> None:
     assert line == "-backup-credentials-file has no effect without -backup-url or -restore-from"
 
 
-def test_backup_credentials_with_only_restore_from_get_no_warning(tmp_path: Path) -> None:
+def test_backup_credentials_used_only_for_a_restore_cause_no_warning(tmp_path: Path) -> None:
     """A cluster may start from another cluster's backup, and take no backups itself."""
     file = tmp_path / "s3"
     file.write_text("KEY:SECRET")

@@ -92,7 +92,9 @@ def test_the_v2_proxy_is_refused_with_etcd_3_6(tmp_path: Path) -> None:
         Proxy(config)
 
 
-def test_a_front_on_a_wildcard_address_advertises_a_specific_host(tmp_path: Path) -> None:
+def test_a_proxy_that_listens_on_a_wildcard_address_advertises_a_specific_host(
+    tmp_path: Path,
+) -> None:
     config = parse("-front=gateway", "-listen-client-urls=http://0.0.0.0:4001")
     front = fronts.describe(config, etcd_of_version(tmp_path, "3.5.30"))
     assert front.listen == "0.0.0.0:4001"
@@ -112,7 +114,9 @@ def test_an_unusable_temporary_folder_asks_for_the_data_dir_flag(
         pass
 
 
-def test_a_certificate_that_other_machines_can_use_is_warned_about(tmp_path: Path) -> None:
+def test_a_proxy_with_a_client_certificate_warns_if_it_listens_on_all_interfaces(
+    tmp_path: Path,
+) -> None:
     ca, *own = proxy_tls_flags(tmp_path)
     (tmp_path / "own.key").chmod(0o600)
     exposed = "-listen-client-urls=http://0.0.0.0:4001"

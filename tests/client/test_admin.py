@@ -43,7 +43,7 @@ def connected(story, token=TOKEN):
             yield stage, client
 
 
-def test_the_examples_replace_a_member(tmp_path, monkeypatch, capsys):
+def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "token").write_text(TOKEN)
     with cluster("given healthy") as stage:
@@ -100,7 +100,7 @@ def test_a_backup_from_before_the_request_does_not_end_the_wait(earlier_one):
     assert backup.reason == MANUAL
 
 
-def test_a_wait_gets_its_result_from_the_history_while_a_member_is_down():
+def test_waiting_for_a_replacement_succeeds_even_if_another_member_has_since_failed():
     with connected("given healthy") as (stage, client):
         operation = client.replace("etcd-2")
         stage.play(REPLACEMENT.removesuffix("etcd etcd-1 etcd-3 etcd-4\ntick 3"))
@@ -122,7 +122,7 @@ def test_a_wait_ends_after_a_failover(history):
             operation.wait(LIMIT)
 
 
-def test_a_wait_ends_if_its_result_was_evicted(monkeypatch):
+def test_waiting_for_an_operation_fails_if_its_result_has_left_the_event_history(monkeypatch):
     monkeypatch.setattr(event_log, "KEPT", 4)
     with connected("given healthy") as (_, client):
         operation = client.replace("etcd-2")
@@ -132,7 +132,7 @@ def test_a_wait_ends_if_its_result_was_evicted(monkeypatch):
             operation.wait(LIMIT)
 
 
-def test_the_status_decides_if_the_scheduler_returns_no_id(monkeypatch):
+def test_waiting_falls_back_to_the_status_if_the_scheduler_returns_no_operation_id(monkeypatch):
     with connected("given healthy") as (stage, client):
         monkeypatch.setattr(stage.events, "await_order_id", lambda *_: None)
         operation = client.replace("etcd-2")
@@ -140,7 +140,7 @@ def test_the_status_decides_if_the_scheduler_returns_no_id(monkeypatch):
         assert operation.wait(LIMIT) == "etcd-2 has been replaced"
 
 
-def test_a_moment_can_be_a_revision_a_time_or_text():
+def test_a_restore_point_can_be_given_as_a_revision_a_datetime_or_a_string():
     time = datetime(2020, 1, 2, 3, 4, 5, 250000, timezone(timedelta(hours=2)))
     with connected(BACKED_UP) as (stage, client):
         for at in (7, time, "end"):

@@ -89,14 +89,16 @@ def test_a_custom_target_must_be_an_object(mistake):
         KeysConfig(backup_target=mistake)
 
 
-def test_a_write_during_the_confirmation_is_kept(site, client):
+def test_a_key_written_between_planning_and_applying_a_restore_is_not_overwritten(site, client):
     with plan_lost_writes(client, keys=["/orders/2"], overwrite=True) as plan:
         result = plan.apply(before_writing=lambda _: site.etcdctl("put", "/orders/2", "newer"))
     assert result.changed_meanwhile.first == (b"/orders/2",)
     assert site.contents() == {"/orders/2": "newer"}
 
 
-def test_the_callers_error_passes_through_a_plan_and_deletes_its_copy(site, client, tmp_path):
+def test_an_exception_inside_a_restore_plans_with_block_propagates_and_leaves_no_files(
+    site, client, tmp_path
+):
     source, config = f"file://{site.snapshot}", KeysConfig(work_dir=str(tmp_path))
     planning = plan_key_restore(client, source, prefix="/", at=2, config=config)
     with pytest.raises(FileNotFoundError), planning as plan:

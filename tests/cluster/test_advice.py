@@ -21,7 +21,7 @@ def test_advice_names_only_existing_reasons_and_each_only_once():
     assert sorted(names) == sorted({*names} & {str(code) for code in Code})
 
 
-def test_each_placeholder_stands_for_one_key_that_exists():
+def test_each_placeholder_in_the_advice_maps_to_one_existing_message_field():
     details = {f"{code}.{key}" for code in Code for key in re.findall(r"\{(\w+)", code.value)}
     keys = {detail.partition(".")[2] for detail in details}
     assert ADVICE.placeholders.keys() <= details | keys

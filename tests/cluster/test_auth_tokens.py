@@ -35,13 +35,15 @@ def test_each_seed_starts_above_all_earlier_clusters(recoveries: list[tuple[floa
 
 
 @pytest.mark.parametrize("clock", [0.0, NOW - YEAR, NOW + 1000 * YEAR])
-def test_the_seed_index_stays_in_range_despite_a_wrong_clock_or_index(clock: float) -> None:
+def test_the_raft_index_after_a_reseed_stays_in_range_despite_a_wrong_clock_or_index(
+    clock: float,
+) -> None:
     assert RAISED + 500 < seed_index(clock, (RAISED, 2**64 - 1)) < 2**53
 
 
 @pytest.mark.parametrize("start", [0, RAISED])
 @pytest.mark.parametrize(("applied", "promoted"), [(899, False), (900, True)])
-def test_a_learner_needs_most_entries_since_the_seed(
+def test_a_learner_is_promoted_only_when_it_has_most_entries_written_since_the_reseed(
     start: int, applied: int, promoted: bool
 ) -> None:
     stage = Stage()
@@ -64,7 +66,7 @@ def test_a_learner_needs_most_entries_since_the_seed(
         ("token=t", ("--auth-token=jwt,priv-key=/k,sign-method=HS256",), "http://newer/e", False),
     ],
 )
-def test_outdated_executors_are_a_finding_with_simple_tokens(
+def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_tokens(
     auth: str, options: tuple[str, ...], executor: str, warned: bool
 ) -> None:
     stage = Stage()
@@ -80,7 +82,7 @@ def test_outdated_executors_are_a_finding_with_simple_tokens(
 @pytest.mark.parametrize(
     ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED, 0, False)]
 )
-def test_a_reseed_at_a_low_index_is_a_finding_for_a_day(
+def test_status_advises_client_restarts_for_a_day_after_a_reseed_at_a_low_raft_index(
     index: int, hours: int, warned: bool
 ) -> None:
     stage = Stage()

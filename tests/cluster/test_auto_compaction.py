@@ -62,7 +62,7 @@ def test_an_existing_cluster_gets_no_auto_compaction_by_default():
     assert options(stage) == [()] * 4
 
 
-def test_the_flag_is_stored_and_applies_to_later_schedulers():
+def test_the_compaction_setting_persists_when_a_later_scheduler_omits_the_flag():
     stage = started_again(healthy(), 'auto_compaction="\\"30m\\""')
     started_again(stage).play(REPLACES_ETCD_3)
     assert options(stage) == [*[HOUR] * 3, HALF]

@@ -189,7 +189,7 @@ def test_a_damaged_manifest_is_found_without_the_change_log(site):
 
 @both_listings
 @pytest.mark.parametrize(("number", "left"), [(2, 10), (-1, 11)])
-def test_a_deleted_segment_ends_the_window(site, number, left):
+def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number, left):
     site.begin()
     site.write(3)
     site.files("*.seg")[number].unlink()
@@ -217,7 +217,7 @@ def test_a_truncated_last_segment_is_found(site):
     site.repairs("missing or damaged after revision 9")
 
 
-def test_each_change_of_keys_leads_to_one_backup(site):
+def test_each_change_of_encryption_keys_triggers_one_backup(site):
     site.begin()
     for keys, why in (([OLD_KEY], "not encrypted"), ([NEW_KEY], "other keys"), ([], "other keys")):
         site.restart(*keys)
@@ -240,7 +240,9 @@ def newest_log_is_encrypted(site):
 
 
 @pytest.mark.parametrize("record", ["current", "of an earlier version"])
-def test_a_scheduler_without_the_key_encrypts_until_that_is_acknowledged(site, record):
+def test_backups_stay_encrypted_after_the_key_flag_is_dropped_until_an_operator_confirms(
+    site, record
+):
     encrypted_site(site)
     if record != "current":
         site.stored = evolve(site.stored, protections=UNPROTECTED)
@@ -261,7 +263,7 @@ def test_a_scheduler_without_the_key_encrypts_until_that_is_acknowledged(site, r
     assert not newest_log_is_encrypted(site)
 
 
-def test_writes_during_the_first_plain_backup_need_no_key(site):
+def test_writes_during_the_first_unencrypted_backup_are_restorable_without_a_key(site):
     encrypted_site(site)
     site.restart()
     site.write(1)
@@ -290,7 +292,7 @@ def test_a_wrong_private_key_is_reported_without_a_backup(site):
 
 
 @pytest.mark.parametrize("new_url", [False, True])
-def test_a_closed_cluster_is_backed_up_again_if_its_backups_are_missing(site, new_url):
+def test_a_read_only_cluster_is_backed_up_again_if_its_backups_are_missing(site, new_url):
     site.begin()
     site.play("close\nstopped\ntick 5")
     shutil.rmtree(site.root / "backups")
@@ -300,7 +302,7 @@ def test_a_closed_cluster_is_backed_up_again_if_its_backups_are_missing(site, ne
     assert site.repairs("is missing").closed
 
 
-def test_new_protections_lead_to_one_backup(site):
+def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(site):
     site.begin()
     site.settings = evolve(site.settings, auto_reseed=False)
     site.restart()
@@ -312,7 +314,7 @@ def test_new_protections_lead_to_one_backup(site):
 
 
 @both_listings
-def test_a_recovery_fails_to_read_a_target_without_its_backups(site):
+def test_a_backup_target_that_lacks_a_known_backup_is_reported_as_possibly_unmounted(site):
     site.begin()
     name = site.stats["newest"]["name"]
     for path in site.files("*"):
@@ -325,7 +327,7 @@ def test_a_recovery_fails_to_read_a_target_without_its_backups(site):
         find_changes_at_target(search, site.repository, None)
 
 
-def test_backups_that_do_not_help_are_not_repeated(site):
+def test_the_scheduler_stops_replacing_backups_that_keep_disappearing(site):
     site.begin()
     for _ in range(5):
         for path in site.files("*.db"):
@@ -346,7 +348,7 @@ def test_a_failing_target_is_reported_and_nothing_is_forgotten(site):
     assert (site.stats["count"], site.stats["under_way"]) == (1, None)
 
 
-def test_older_windows_follow_the_target_and_failed_drills(site):
+def test_restorable_ranges_shrink_when_an_old_log_is_deleted_or_a_restore_drill_fails(site):
     site.begin()
     for _ in range(2):
         site.write(1)
@@ -383,7 +385,7 @@ def calls_while_idle(site):
     return len(calls)
 
 
-def test_a_long_history_delays_no_segment_and_costs_nothing_while_idle(site):
+def test_many_old_backups_neither_delay_the_change_log_nor_add_work_while_idle(site):
     site.begin()
     young, [first] = calls_while_idle(site), site.repository.catalogue().backups
     for seconds in range(1800, 300 * 1800, 1800):

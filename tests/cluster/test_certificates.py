@@ -152,7 +152,7 @@ def test_a_change_of_ca_makes_members_outdated(stage) -> None:
     assert outdated_with("old", "new")["etcd-1"] == ("authority none -> old new",)
 
 
-def test_a_ca_that_expires_soon_is_a_finding(stage) -> None:
+def test_status_warns_of_a_ca_that_expires_soon(stage) -> None:
     """It appears in a running scheduler, long before members' certificates get shorter."""
     left = 70 * DAY
     tls = TlsSettings(lifetime=30 * DAY, until=stage.model.unix_time(stage.now) + left)
@@ -210,7 +210,9 @@ def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> N
 
 
 @pytest.mark.parametrize("optional", [True, False])
-def test_a_rollout_stops_if_the_next_scheduler_differs_in_tls_optional(optional: bool) -> None:
+def test_a_rollout_stops_if_the_next_scheduler_has_a_different_tls_optional_flag(
+    optional: bool,
+) -> None:
     """A standby takes over with the flags of the previous or the next stage of the move to TLS.
 
     It must neither undo TLS nor cut off clients that do not use TLS yet.
@@ -228,7 +230,7 @@ def test_a_rollout_stops_if_the_next_scheduler_differs_in_tls_optional(optional:
     assert stage.model.record.rollout.stopped == OTHER_FLAGS
 
 
-def test_a_certificate_that_cannot_be_signed_is_a_finding(stage) -> None:
+def test_status_warns_if_a_members_certificate_cannot_be_signed(stage) -> None:
     """The member keeps waiting.  The next successful signing clears the finding."""
     _, step = asks(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]

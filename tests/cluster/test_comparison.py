@@ -18,7 +18,9 @@ HASH = DataHash(revision=4, compact_revision=0, value=1)
         pytest.param([(4, 4), (6, 6)], "abc", "", True, id="one against one"),
     ],
 )
-def test_only_a_majority_outvotes_a_revision(revisions, hashed, differing, split):
+def test_a_members_revision_counts_as_wrong_only_if_a_majority_agrees_on_another(
+    revisions, hashed, differing, split
+):
     positions = {name: Position(revision=at) for name, at in zip("abc", revisions, strict=False)}
     found = compare(dict.fromkeys(hashed, HASH), 2, positions)
     assert (found.differing, found.split) == (set(differing), split)

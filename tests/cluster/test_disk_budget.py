@@ -22,7 +22,7 @@ def test_the_default_quota_needs_no_warning(disk):
 
 
 @pytest.mark.parametrize("options", [(), ("--max-wals=12",)])
-def test_the_warning_names_a_size_that_is_enough(options):
+def test_the_disk_warning_suggests_the_smallest_sufficient_sandbox_limit(options):
     [warning] = quota(1024, 0, "256MB", options).warnings()
     enough = int(re.search(r"set -sandbox-disk-limit=(\d+)MB", warning)[1])
     assert not quota(enough, 0, "256MB", options).warnings()

@@ -50,7 +50,7 @@ def test_backups_of_an_earlier_cluster_block_the_bootstrap_indefinitely(owner):
     assert not launches(stage)
 
 
-def test_other_frameworks_and_uninstalled_ones_do_not_block():
+def test_backups_of_other_or_uninstalled_frameworks_do_not_block_the_bootstrap():
     assert launches(show(staged(), "staging"))
     assert launches(show(show(staged()), uninstalled=[EARLIER]))
 
@@ -59,7 +59,7 @@ def test_other_frameworks_and_uninstalled_ones_do_not_block():
     ("flags", "then"),
     [("size=3", "tick 1"), ("backups=yes", "catalogue"), ("backups=yes", "outcome failed backed")],
 )
-def test_a_successor_that_cannot_see_the_backups_waits_too(flags, then):
+def test_bootstrap_stays_blocked_if_the_next_scheduler_cannot_see_the_earlier_backups(flags, then):
     stage = show(staged())
     assert WAITS in stage.play(f"start {flags}\n{RECONNECT}\n{then}\ntick 1000")
     assert not launches(stage)
@@ -79,7 +79,7 @@ def test_an_older_backup_is_restored_above_the_revisions_of_the_newest():
 
 
 @pytest.mark.parametrize("newest", [NAME, backed_up.name_at(1, EARLIER), backed_up.name_at(1)])
-def test_start_empty_applies_only_if_it_names_the_newest_backup(newest):
+def test_the_start_empty_flag_applies_only_if_it_names_the_newest_backup(newest):
     stage = show(staged())
     stage.play(f"start backups=yes 'start_empty=[\"{NAME}\"]'\n{RECONNECT}")
     assert launches(show(stage, name=newest)) == (newest == NAME)
@@ -94,7 +94,7 @@ def test_a_failing_target_delays_the_bootstrap_for_a_minute():
     assert launches(stage)
 
 
-def test_backups_that_appear_later_are_a_finding_unless_they_are_a_rehearsal():
+def test_status_warns_of_another_clusters_backups_unless_it_was_restored_from_ours():
     stage = staged("given healthy backups=yes")
     assert "beside_earlier_cluster" in show(stage).play("findings")
     assert "earlier_cluster" not in show(stage, restored_from=backed_up.name_at(900)).play(
@@ -102,7 +102,7 @@ def test_backups_that_appear_later_are_a_finding_unless_they_are_a_rehearsal():
     )
 
 
-def test_uninstalling_a_waiting_scheduler_does_not_end_the_earlier_cluster():
+def test_uninstalling_a_blocked_scheduler_does_not_mark_the_earlier_cluster_uninstalled():
     stage = show(staged())
     assert "tear the framework down" in stage.play("operator uninstall\ntick 1\noutcome done mark")
     assert EARLIER not in marked(stage)
@@ -112,7 +112,7 @@ def test_uninstalling_a_waiting_scheduler_does_not_end_the_earlier_cluster():
 @pytest.mark.parametrize(
     ("mode", "end"), [("uninstall", "delete the record"), ("forget", "put the record aside")]
 )
-def test_uninstall_and_forget_wait_briefly_for_the_backup_marker(mode, end, answer):
+def test_uninstall_and_forget_wait_briefly_to_mark_the_backups_as_uninstalled(mode, end, answer):
     stage = staged(f"given healthy\nstart backups=yes run_mode={mode}\nrecord stored")
     assert end not in stage.play("framework-refused Framework has been removed")
     assert marked(stage) == {backed_up.ORIGIN}
@@ -150,7 +150,7 @@ def uses_flag(stage: Stage) -> bool:
 
 
 @pytest.mark.parametrize("flag", [EAST, "restore-from=latest", "adopt=http://old:2379"])
-def test_a_restore_from_or_adopt_flag_is_not_used_a_second_time(flag):
+def test_a_restore_or_adopt_flag_that_an_earlier_cluster_used_is_not_applied_again(flag):
     stage = staged(f"given looking backups=yes {flag}")
     assert not uses_flag(stage)
     show(stage, origin_flags=(f"-{flag}",))
@@ -160,26 +160,26 @@ def test_a_restore_from_or_adopt_flag_is_not_used_a_second_time(flag):
     assert "answer accepted" in stage.play("restore\ntick 1")
 
 
-def test_a_failed_restore_does_not_fall_back_to_the_used_flag():
+def test_a_failed_manual_restore_does_not_fall_back_to_an_already_used_restore_flag():
     stage = show(staged(f"given looking backups=yes {EAST}"), origin_flags=(f"-{EAST}",))
     assert USED in stage.play("restore\ntick 1\ndamaged\ntick 100")
     assert stage.stored.restore.by_operator
 
 
 @pytest.mark.parametrize("flags", [f"restore-from={NAME}", f"{EAST} 'start_empty=[\"{NAME}\"]'"])
-def test_another_request_or_start_empty_ends_the_wait(flags):
+def test_a_new_restore_source_or_the_start_empty_flag_unblocks_the_bootstrap(flags):
     stage = show(staged(f"given looking backups=yes {EAST}"), origin_flags=(f"-{EAST}",))
     stage.play(f"start backups=yes {flags}\n{RECONNECT}")
     assert uses_flag(show(stage, origin_flags=(f"-{EAST}",)))
 
 
 @pytest.mark.parametrize("source", ["", backed_up.name_at(900, "0a0b0c0d")])
-def test_a_manifest_of_an_earlier_version_shows_a_restore_from_elsewhere(source):
+def test_an_old_format_manifest_also_shows_that_the_restore_flag_was_already_used(source):
     stage = show(staged(f"given looking backups=yes {EAST}"), restored_from=source)
     assert uses_flag(stage) == (not source)
 
 
-def test_a_target_that_answers_late_withdraws_the_restore():
+def test_a_restore_is_cancelled_if_a_late_backup_listing_shows_that_it_already_ran():
     stage = staged("given looking backups=yes restore-from=latest\noutcome failed backed\ntick 61")
     assert "backups_not_read" in stage.play("checked 100\ntick 1")
     assert not launches(stage)

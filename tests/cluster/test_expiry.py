@@ -114,7 +114,7 @@ def test_the_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> Non
     assert (story.warnings(), story.killed()) == ("", [])
 
 
-def test_a_rollout_trusts_the_member_rather_than_the_record() -> None:
+def test_a_rollout_goes_by_the_ca_that_a_member_reports_and_not_the_recorded_one() -> None:
     """A standby with the old CA may have signed for a member that another scheduler launched."""
     story = Story(tls=NEW)
     story.reports(LASTING)
@@ -123,14 +123,16 @@ def test_a_rollout_trusts_the_member_rather_than_the_record() -> None:
 
 
 @pytest.mark.parametrize("launched_with", [OLD, NEW])
-def test_executors_that_never_report_are_judged_by_the_record(launched_with) -> None:
+def test_the_recorded_ca_is_assumed_if_an_executor_never_reports_its_certificates(
+    launched_with,
+) -> None:
     """Executors of earlier versions ignore DescribeCertificates."""
     story = Story(tls=launched_with)
     story.take_over()
     assert ("whose expiry is unknown" in story.warnings()) is (launched_with is OLD)
 
 
-def test_a_certificate_that_is_not_renewed_is_a_finding() -> None:
+def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> None:
     """Its CA may be valid for years."""
     story = Story(tls=NEW)
     story.reports(evolve(LASTING, own_until=END), "etcd-2")
@@ -162,7 +164,9 @@ def test_silent_members_with_expired_certificates_are_not_reseeded() -> None:
 
 @pytest.mark.parametrize("size", [1, 3, 5])
 @pytest.mark.parametrize("volumes", [None, VolumeSettings(size=512, role="etcd")])
-def test_a_valid_ca_recovers_the_members_on_their_data(size, volumes) -> None:
+def test_with_a_valid_ca_members_with_expired_certificates_restart_with_their_data(
+    size, volumes
+) -> None:
     """Each restart is saved first, and waits until the previous member has its data again."""
     story = Story(size, volumes=volumes, role="etcd")
     story.expire()
@@ -187,7 +191,7 @@ def recovering(size: int = 3, tls: TlsSettings = OLD) -> Story:
     return story
 
 
-def test_the_next_scheduler_continues_the_recovery() -> None:
+def test_the_next_scheduler_continues_restarting_members_whose_certificates_expired() -> None:
     """The member that was restarted first is silent, because it has no quorum yet."""
     story = recovering()
     story.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
@@ -200,7 +204,7 @@ def test_the_next_scheduler_continues_the_recovery() -> None:
     assert story.killed() == ["etcd-1", "etcd-2"]
 
 
-def test_the_outage_lasts_while_a_member_is_launched() -> None:
+def test_status_keeps_reporting_the_certificate_outage_while_a_member_is_relaunched() -> None:
     """Otherwise each restart would begin another incident."""
     story = recovering()
     story.etcd = None  # no probe has ended yet
@@ -208,7 +212,7 @@ def test_the_outage_lasts_while_a_member_is_launched() -> None:
     assert story.headline() == "Clients cannot write: the members' certificates have expired."
 
 
-def test_a_member_that_does_not_return_only_delays_the_others() -> None:
+def test_a_member_that_fails_to_restart_only_delays_the_restart_of_the_others() -> None:
     """The other two are a quorum."""
     story = recovering()
     story.play("killed etcd-1\ntick 200")
@@ -230,7 +234,7 @@ def test_with_optional_tls_each_member_serves_before_the_next_one_stops() -> Non
 
 
 @pytest.mark.parametrize("size", [1, 2])
-def test_only_the_operator_interrupts_clients_without_tls(size) -> None:
+def test_a_restart_that_would_interrupt_clients_without_tls_is_left_to_the_operator(size) -> None:
     """The other members are not a quorum."""
     story = Story(size, evolve(OLD, optional=True))
     story.take_over(evolve(NEW, optional=True))
@@ -244,7 +248,7 @@ def test_only_the_operator_interrupts_clients_without_tls(size) -> None:
     story.relaunch("etcd-1")
 
 
-def test_a_renewal_is_tried_before_a_restart() -> None:
+def test_renewing_an_expired_certificate_is_tried_before_restarting_the_member() -> None:
     """It is enough if only the member's own certificate or an intermediate has expired."""
     story = Story()
     story.expire()
@@ -254,7 +258,7 @@ def test_a_renewal_is_tried_before_a_restart() -> None:
     assert (story.renewals(), story.killed()) == (set(story.names), [])
 
 
-def test_a_pause_delays_the_recovery() -> None:
+def test_members_with_expired_certificates_are_not_restarted_while_paused() -> None:
     """A paused scheduler kills no member."""
     story = Story()
     story.take_over()
@@ -290,7 +294,7 @@ def test_a_scheduler_whose_certificates_would_not_be_valid_yet_restarts_nothing(
     assert "differ by 86400 s" in story.next()
 
 
-def test_expired_members_keep_voting_for_a_member_that_may_serve() -> None:
+def test_members_with_expired_certificates_keep_running_if_another_may_still_serve() -> None:
     """This scheduler has the wrong CA for etcd-3, whose certificates are valid."""
     story = Story()
     story.take_over()
@@ -303,7 +307,7 @@ def test_expired_members_keep_voting_for_a_member_that_may_serve() -> None:
     assert "etcd-3 may still serve" in story.next()
 
 
-def test_one_expired_member_is_restarted_while_the_others_serve() -> None:
+def test_one_member_with_an_expired_certificate_is_restarted_while_the_others_serve() -> None:
     """A rollout did not finish in time."""
     story = Story()
     story.take_over()

@@ -63,7 +63,7 @@ def test_each_fault_causes_exactly_its_own_finding(
 @pytest.mark.parametrize(
     ("others", "member", "subject"), [("", "", "a member"), (" nospace=etcd-3", "etcd-3", "etcd-3")]
 )
-def test_an_anonymous_alarm_names_its_member_if_another_report_does(
+def test_an_alarm_without_a_member_id_is_attributed_using_other_members_reports(
     others: str, member: str, subject: str
 ) -> None:
     """A member that does not know the scheduler's token reports only that an alarm exists."""
@@ -154,7 +154,7 @@ def test_terms_flap_when_they_rose_often_within_the_window(
         )
 
 
-def test_a_lower_term_is_ignored() -> None:
+def test_an_older_raft_term_from_a_lagging_member_is_not_counted_as_a_term_change() -> None:
     """A member that lags behind names an older term."""
     terms = TermHistory().with_term(5, 0.0).with_term(3, 1.0).with_term(5, 2.0)
     assert terms == TermHistory().with_term(5, 0.0)

@@ -40,14 +40,14 @@ def test_a_planner_that_creates_a_destructive_command_fails_the_check() -> None:
     assert list(created_in(source)) == [(2, "Kill"), (3, "Hold")]
 
 
-def test_a_planner_that_drops_a_leftover_or_disarms_an_alarm_fails_the_check() -> None:
+def test_the_source_check_flags_code_that_drops_former_members_data_or_disarms_alarms() -> None:
     checks = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))
     source = "x.update_record(leftovers=kept[-14:])\nevolve(x, released=True)\nc.DisarmAlarm()\n"
     assert list(checks["set_in"](source)) == [(1, "leftovers"), (2, "released")]
     assert list(checks["created_in"](source)) == [(3, "DisarmAlarm")]
 
 
-def test_corrupt_is_not_disarmed_before_the_voters_agree() -> None:
+def test_the_corrupt_alarm_is_not_disarmed_until_the_voters_data_matches() -> None:
     stage = played("given healthy")
     model = evolve(stage.model, record=evolve(stage.model.record, corrupt_removed="etcd-0"))
     assert not gate.allows(model, acts.DisarmEtcdAlarm(Alarm("0", "CORRUPT")), stage.now)
@@ -61,7 +61,7 @@ def expired(stage: Stage, number: int = 9, **fields) -> Leftover:
     )
 
 
-def test_a_new_leftover_does_not_displace_an_old_one() -> None:
+def test_retaining_a_removed_members_data_does_not_evict_that_of_earlier_members() -> None:
     stage = played("given healthy")
     old = tuple(expired(stage, number, revision=6) for number in range(10, 40))
     model = evolve(stage.model, record=evolve(stage.model.record, leftovers=old))
@@ -81,7 +81,7 @@ def test_a_new_leftover_does_not_displace_an_old_one() -> None:
         ({"returned": True, "revision": 5}, True),
     ],
 )
-def test_a_leftover_expires_only_if_no_write_is_lost_with_it(fields, dropped) -> None:
+def test_a_former_members_data_expires_only_if_no_write_is_lost_with_it(fields, dropped) -> None:
     stage = played("given healthy backups=yes wall_clock=1795000000.0", "catalogue 60")
     act = acts.DropLeftover(expired(stage, **fields))
     assert gate.allows(stage.model, act, stage.now) is dropped
@@ -122,7 +122,7 @@ HELD_SURVIVOR = (
 )
 
 
-def test_a_corrupt_seed_needs_the_operator() -> None:
+def test_reseeding_from_a_corrupt_member_is_allowed_only_if_the_operator_names_it() -> None:
     """The gate refuses it even if a planner proposes it."""
     stage = played("given healthy backups=yes", *HELD_SURVIVOR)
     corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
@@ -134,7 +134,7 @@ def test_a_corrupt_seed_needs_the_operator() -> None:
     assert gate.allows(evolve(stage.model, record=named), act, stage.now)
 
 
-def test_only_the_stored_change_log_counts_as_kept() -> None:
+def test_changes_count_as_backed_up_only_once_stored_and_not_while_only_in_memory() -> None:
     """The scheduler's memory is no reason to release the sandbox of a former member."""
     stage = played("given healthy backups=yes change_log=10", "catalogue 60@50", "followed 130")
     assert copies.newest_kept_revision(stage.model) == 50

@@ -108,7 +108,7 @@ def test_a_change_of_phase_says_why() -> None:
     assert only.text.startswith("recovering -> lost: ")
 
 
-def test_an_outage_is_reported_once_though_the_phase_stays() -> None:
+def test_an_outage_is_logged_once_even_if_the_cluster_phase_does_not_change() -> None:
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 etcd-2\ntick 10")
     before = stage.model

@@ -30,7 +30,9 @@ DELETE_IT = (
     ],
     ids=["uninstalled", "uninstalled while new", "running", "new", "being adopted"],
 )
-def test_an_ignored_adopt_is_logged(earlier: str, warnings: list[str]) -> None:
+def test_a_warning_is_logged_if_the_adopt_flag_is_ignored(
+    earlier: str, warnings: list[str]
+) -> None:
     """The warning at start-up depends on the record that the previous scheduler stored."""
     stage = Stage()
     stage.play(earlier)
@@ -42,7 +44,7 @@ def test_an_ignored_adopt_is_logged(earlier: str, warnings: list[str]) -> None:
     assert [entry.text for entry in entries if entry.warning] == warnings
 
 
-def test_the_status_of_an_uninstalled_cluster_names_adopt() -> None:
+def test_the_status_of_an_uninstalled_cluster_explains_why_the_adopt_flag_is_ignored() -> None:
     """The operator is waiting for an adoption that will never start."""
     stage = Stage()
     stage.play(f"{UNINSTALLED}\noutcome done tear\nstart {ADOPT}\nrecord stored")

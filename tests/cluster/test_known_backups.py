@@ -39,7 +39,7 @@ def restarted(flags="", **settings):
 
 
 @pytest.mark.parametrize("listed", ["", "7200"])
-def test_a_proven_reseed_waits_until_the_backup_is_back(listed):
+def test_the_proven_reseed_policy_waits_until_a_missing_backup_is_listed_again(listed):
     stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"{LOSE_QUORUM}\ncatalogue {listed}\ntick 600")
     assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD}")
@@ -51,7 +51,7 @@ def test_the_operator_can_reseed_without_the_backups():
     assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD}")
 
 
-def test_the_default_policy_waits_for_its_timeout():
+def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_timeout():
     stage = restarted()
     assert "backups_not_read" in stage.play(f"catalogue\n{LOSE_QUORUM}\n{HOLD}\ntick 230")
     assert "waiting_for_seed" in stage.play("tick 11")
@@ -63,7 +63,7 @@ def test_a_backup_that_vanishes_during_an_outage_is_still_known_to_be_newer():
     assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
 
 
-def test_a_backup_on_the_bare_mount_point_is_missed_when_the_mount_hides_it():
+def test_a_reseed_waits_if_mounting_the_target_hides_a_backup_written_while_unmounted():
     stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
     assert "may not be mounted" in stage.play("tick 1\ncatalogue\nfindings")
     stage.play("tick 1\nbackup opened\nbackup sent revision=200\nbackup counted")
@@ -105,7 +105,7 @@ def rebuilt():
     return stage
 
 
-def test_a_rebuilt_record_gets_every_protection_until_that_is_acknowledged():
+def test_a_rebuilt_record_inherits_safety_settings_from_backups_until_they_are_waived():
     stage = rebuilt()
     history = [(UNPROTECTED, 0.0), *[(STRICT, 0.0)] * 5]
     list_backups(stage, *history)
@@ -117,21 +117,21 @@ def test_a_rebuilt_record_gets_every_protection_until_that_is_acknowledged():
     assert expired_backups(stage.model)
 
 
-def test_an_acknowledgement_outlives_the_record():
+def test_safety_settings_that_the_operator_waived_stay_off_after_the_record_is_rebuilt():
     stage = rebuilt()
     list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
     assert not missing_flags(stage.model)
 
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
-def test_a_rebuilt_record_does_not_reseed_before_it_has_the_policy(answer):
+def test_after_a_record_rebuild_no_reseed_starts_until_the_backups_policy_is_read(answer):
     stage = rebuilt()
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
     list_backups(stage, (UNPROTECTED, 0.0))
     assert stage.stored.reseed is not None
 
 
-def test_a_rolled_back_record_abandons_a_reseed_that_the_target_forbids():
+def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_off():
     stage = restarted()
     stage.play(f"{LOSE_QUORUM}\n{HOLD}")
     list_backups(stage, (Protections(manual_reseed=True), 0.0))
@@ -139,7 +139,7 @@ def test_a_rolled_back_record_abandons_a_reseed_that_the_target_forbids():
     assert stage.stored.reseed.stage.value == "releasing"
 
 
-def test_the_target_adds_no_key_to_an_encrypted_cluster():
+def test_an_encrypted_cluster_adopts_no_further_public_key_from_backup_manifests():
     stage = restarted()
     list_backups(stage, (STRICT, 0.0))
     list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))

@@ -18,5 +18,5 @@ def test_queries_cannot_change_the_model_or_send_commands():
     assert files_that_mention("Context", CLUSTER / "queries") == []
 
 
-def test_no_import_is_hidden_from_the_contract():
+def test_no_type_checking_block_hides_an_import_from_the_layering_rules():
     assert files_that_mention("TYPE_CHECKING", CLUSTER) == []

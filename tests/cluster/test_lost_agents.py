@@ -58,7 +58,7 @@ def test_an_agent_on_which_another_member_responds_is_not_suggested():
     assert agents(stage) == ["a"]
 
 
-def test_the_command_has_the_url_of_the_current_master():
+def test_the_suggested_command_to_mark_agents_gone_has_the_current_masters_url():
     stage = played("disconnected closed")
     stage.feed(Subscribed(framework_id="fw-1", master="other:5050", secure=True))
     stage.play(f"record stored\nrunning etcd-1 etcd-2 etcd-3 reconciled\n{TWO_SILENT}\ntick 15")

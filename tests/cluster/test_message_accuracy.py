@@ -42,12 +42,14 @@ def events(story: str) -> list[dict]:
     ],
     ids=["failure", "move", "alarm", "defrag", "failure in a defrag", "failure in a restart"],
 )
-def test_the_cause_names_the_hosts_and_the_planned_work(story: str, cause: str) -> None:
+def test_the_cause_of_an_incident_names_the_hosts_and_any_planned_operation(
+    story: str, cause: str
+) -> None:
     causes = [event["about"]["cause"] for event in events(story) if "cause" in event["about"]]
     assert re.fullmatch(cause, causes[-1]), causes
 
 
-def test_a_database_that_grew_has_freed_nothing() -> None:
+def test_a_defrag_during_which_the_database_grew_is_reported_as_freeing_no_space() -> None:
     steps = ("defrag", "defragmented etcd-2 120", "defragmented etcd-3 8", "defragmented etcd-1 1")
     story = "given healthy" + "".join(f"\n{step}\ntick 4" for step in steps)
     assert [event["text"] for event in events(story) if event["kind"] == "defrag"][1:] == [
@@ -68,7 +70,7 @@ def test_nospace_advice_says_when_defrag_would_be_refused(third_member, must_wai
     assert ("defragmentation must wait (not all 3 members serve" in text) == must_wait
 
 
-def test_the_verdict_explains_a_recent_write_when_no_member_is_up():
+def test_status_explains_why_it_says_writable_when_no_member_is_up():
     assert verdict(*staged("given healthy\netcd\ntick 6"))["text"] == (
         "Clients can write: a recent test write succeeded, but too few members are up."
     )

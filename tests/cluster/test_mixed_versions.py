@@ -21,7 +21,7 @@ def with_new_etcd(flags: str = "", auth: str = "token=t") -> Stage:
     return stage
 
 
-def test_an_unconfirmed_rollout_is_refused() -> None:
+def test_a_rollout_that_mixes_etcd_versions_is_refused_without_the_allow_flag() -> None:
     """The answer names the danger and the flag."""
     said = with_new_etcd().play("rollout start")
     (answer,) = (line for line in said.splitlines() if "answer refused" in line)
@@ -30,13 +30,15 @@ def test_an_unconfirmed_rollout_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("flags", "auth"), [(CONFIRMED, "token=t"), ("", "")])
-def test_a_rollout_starts_if_confirmed_or_without_authentication(flags: str, auth: str) -> None:
+def test_a_rollout_may_mix_etcd_versions_if_that_is_allowed_or_authentication_is_off(
+    flags: str, auth: str
+) -> None:
     """The first member is about to be replaced."""
     assert "(leaving)" in with_new_etcd(flags, auth).play("rollout start\ntick 30")
 
 
 @pytest.mark.parametrize("confirmed", [False, True])
-def test_an_automatic_rollout_waits_for_the_confirmation(confirmed: bool) -> None:
+def test_an_automatic_rollout_waits_until_mixed_etcd_versions_are_allowed(confirmed: bool) -> None:
     """Until then the status says why."""
     said = with_new_etcd(f"rolling_update=auto {CONFIRMED * confirmed}").play("tick 30")
     assert ("(leaving)" in said) is confirmed
@@ -44,7 +46,7 @@ def test_an_automatic_rollout_waits_for_the_confirmation(confirmed: bool) -> Non
 
 
 @pytest.mark.parametrize("confirmed", [False, True])
-def test_a_replacement_waits_for_the_confirmation(confirmed: bool) -> None:
+def test_replacing_a_member_waits_until_mixed_etcd_versions_are_allowed(confirmed: bool) -> None:
     """It would mix the versions as a rollout does."""
     stage = with_new_etcd(CONFIRMED * confirmed)
     said = stage.play("replace etcd-3\ntick 5\noffers d\ntick 5")
@@ -55,7 +57,9 @@ def test_a_replacement_waits_for_the_confirmation(confirmed: bool) -> None:
     ("flags", "auth", "adopted"),
     [("", "token=t", False), (CONFIRMED, "token=t", True), ("", "", True)],
 )
-def test_an_adoption_waits_for_the_confirmation(flags: str, auth: str, adopted: bool) -> None:
+def test_adopting_a_cluster_waits_until_mixed_etcd_versions_are_allowed(
+    flags: str, auth: str, adopted: bool
+) -> None:
     """No member is saved before that."""
     stage = Stage()
     stage.play(
@@ -68,7 +72,7 @@ def test_an_adoption_waits_for_the_confirmation(flags: str, auth: str, adopted: 
 
 
 @pytest.mark.parametrize("flags", ["", CONFIRMED])
-def test_a_finding_shows_while_versions_are_mixed(flags: str) -> None:
+def test_status_warns_while_members_run_different_etcd_versions(flags: str) -> None:
     """Nothing is refused then, so that the upgrade can be finished."""
     stage = with_new_etcd(flags)
     assert "etcd_versions_mixed" not in stage.play("")

@@ -442,14 +442,14 @@ IN_EACH_PHASE = (
 """The names of two stories for each phase."""
 
 
-def test_the_models_cover_every_phase() -> None:
+def test_the_sample_models_cover_every_cluster_phase_at_least_twice() -> None:
     """There are several models of each phase."""
     phases = [model_of(name)[0].phase for name in IN_EACH_PHASE]
     assert set(phases) == set(make.CONTROLLER.chart.definition.states)
     assert all(phases.count(phase) >= 2 for phase in phases)
 
 
-def test_the_events_cover_every_class() -> None:
+def test_the_sample_events_cover_every_event_of_the_cluster_statechart() -> None:
     """Every event of the chart is tried."""
     model, _ = model_of("healthy")
     definition = make.CONTROLLER.chart.definition

@@ -54,7 +54,9 @@ CHANGES = [
 
 
 @pytest.mark.parametrize(("first", "second", "flags"), CHANGES)
-def test_weaker_settings_are_named_also_after_another_restart(first, second, flags):
+def test_dropped_safety_flags_are_still_reported_after_a_second_scheduler_restart(
+    first, second, flags
+):
     assert " ".join(missing_flags(after(first, second))) == flags
     assert " ".join(missing_flags(after(first, second, second))) == flags
 
@@ -76,7 +78,7 @@ def test_no_takeover_loses_a_protection_and_an_acknowledgement_starts_afresh(sch
         assert step.save.protections == after(schedulers[-1]).record.protections
 
 
-def test_only_a_record_with_protections_needs_schema_6():
+def test_only_a_record_with_safety_settings_is_written_with_schema_6():
     example = (Path(__file__).parents[1] / "data/records/schema-6.json").read_bytes()
     assert json.loads(encode(decode(example))) == json.loads(example)
     assert json.loads(encode(after({}).record))["schema"] == 4

@@ -31,7 +31,7 @@ from etcdmesos.cluster.reason import Code, Reason, join_reasons
         ),
     ],
 )
-def test_a_reason_is_worded_by_its_code(reason, text):
+def test_a_reasons_text_is_its_codes_template_filled_with_its_details(reason, text):
     """Details are filled in, empty optional parts are omitted, and quoted text is not parsed."""
     assert str(reason) == text
 

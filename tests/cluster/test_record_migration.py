@@ -28,7 +28,7 @@ RESEEDED = evolve(FULL.reseeds[0], unacknowledged=False, survivor_revision=0, lo
 ROLLBACK = evolve(FULL.reseed, details=RestoreDetails())
 
 
-def test_packed_facts_become_fields():
+def test_values_that_the_old_schema_packed_into_other_fields_get_their_own_fields():
     record = decode(PACKED)
     assert record == FULL
     assert json.loads(encode(record)) == json.loads(UNPACKED)
@@ -58,7 +58,7 @@ def test_the_api_reports_an_old_record_as_before():
     assert {name: stats[name] for name in expected} == expected
 
 
-def test_schema_4_may_already_have_the_fields():
+def test_a_schema_4_record_that_already_has_the_newer_fields_is_read_unchanged():
     """Versions before 63c3eb8 did not pack `metrics_port` and `before`."""
     record = evolve(EMPTY, members=FULL.members, restores=(evolve(RESTORED, before="undo"),))
     assert decode(encode(evolve(record, schema=4))) == record

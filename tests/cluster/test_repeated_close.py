@@ -30,7 +30,9 @@ def target_after_close(stage: Stage) -> str:
         pytest.param("etcd", 1, id="no member answers"),
     ],
 )
-def test_close_waits_for_the_present_users(before: str, users: int) -> None:
+def test_the_close_command_waits_until_the_backups_have_the_current_etcd_users(
+    before: str, users: int
+) -> None:
     stage = Stage()
     stage.play("given-logged\nclose\nstopped\ntick 3")
     stage.play(before)

@@ -44,7 +44,7 @@ def test_a_member_that_may_have_data_restarts_at_once(entries):
 
 
 @pytest.mark.parametrize("outcome", [e.CommandFailed, e.CommandUnknown, e.CommandDone])
-def test_a_member_restarts_at_once_without_a_listing(outcome):
+def test_a_member_restarts_at_once_if_its_sandbox_cannot_be_listed(outcome):
     """An adapter that does not know the command may answer in any of these ways."""
     stage = after_exit()
     stage.play("offers c")
@@ -53,7 +53,7 @@ def test_a_member_restarts_at_once_without_a_listing(outcome):
     assert actions(stage) == ["launch etcd-3-2"]
 
 
-def test_a_slow_agent_is_not_awaited_and_its_answer_does_not_count_for_the_next_task():
+def test_a_slow_sandbox_listing_neither_delays_a_restart_nor_applies_to_the_next_task():
     stage = after_exit()
     stage.play("offers c\ntick 1")
     assert actions(stage) == ["launch etcd-3-2"]
@@ -61,20 +61,20 @@ def test_a_slow_agent_is_not_awaited_and_its_answer_does_not_count_for_the_next_
     assert actions(stage) == ["launch etcd-3-2"]
 
 
-def test_an_old_listing_does_not_count():
+def test_a_sandbox_listing_that_arrives_too_late_does_not_get_the_member_removed():
     stage = after_exit()
     stage.play("tick 11\nsandbox etcd-3 stderr\noffers c")
     assert actions(stage) == ["launch etcd-3-2"]
 
 
-def test_a_listing_does_not_count_if_a_second_member_has_died_unnoticed():
+def test_a_member_with_an_empty_sandbox_is_not_removed_if_a_second_member_has_died():
     stage = after_exit()
     stage.play("etcd etcd-1 progress=timeout\nsandbox etcd-3 stderr\nfailed etcd-2\noffers b c")
     assert actions(stage) == ["launch etcd-2-2", "launch etcd-3-2"]
     assert len(listings(stage)) == 1
 
 
-def test_a_task_looks_for_the_data_if_quorum_is_lost_during_the_removal():
+def test_a_member_with_an_empty_sandbox_is_relaunched_if_quorum_is_lost_during_removal():
     stage = after_exit()
     stage.play("sandbox etcd-3 stderr\netcd etcd-1 leader=none\nfailed etcd-2\noffers c")
     assert actions(stage) == ["launch etcd-3-2", "remove etcd-3"]
@@ -94,7 +94,7 @@ def after_inherited_launch() -> Stage:
     return stage
 
 
-def test_a_bootstrap_is_kept_if_the_last_sandbox_to_be_listed_has_data():
+def test_members_of_an_interrupted_bootstrap_are_restarted_if_any_sandbox_has_data():
     stage = after_inherited_launch()
     stage.play("sandbox etcd-1 stderr\nsandbox etcd-2\ntick 10")
     assert why(stage.model, stage.now) == (

@@ -26,7 +26,7 @@ def test_the_loss_of_the_last_standby_is_a_warning_but_an_unknown_list_is_not():
     ]
 
 
-def test_weaker_settings_are_one_event():
+def test_a_scheduler_started_without_the_previous_backup_flags_warns_only_once():
     stage = Stage()
     stage.play("given healthy backups=yes\nstart size=3")
     [(text, warning)] = news(stage, "record stored")
@@ -39,7 +39,7 @@ def published(**fields):
     return Contender(host="h", pid=1, admin="h:1", settings=settings).to_bytes()
 
 
-def test_only_shared_settings_differ_and_none_has_a_secret():
+def test_comparing_schedulers_flags_skips_host_specific_ones_and_reveals_no_secret():
     active = published(admin_token_file="/a", backup_private_key_file="/key")
     zookeeper = "zk://user:hunter2@zk:2181/path"
     standby = published(

@@ -45,7 +45,9 @@ def played(text: str) -> str:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script(path: Path, request: pytest.FixtureRequest) -> None:
+def test_each_scenario_script_produces_its_expected_output(
+    path: Path, request: pytest.FixtureRequest
+) -> None:
     """Every block of directives produces the output that is written below it."""
     text = path.read_text(encoding="utf-8")
     now = played(text)
@@ -56,7 +58,7 @@ def test_script(path: Path, request: pytest.FixtureRequest) -> None:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_a_script_opens_with_prose(path: Path) -> None:
+def test_each_scenario_script_starts_with_a_description(path: Path) -> None:
     """A regression script must also describe the bug of the original etcd-mesos."""
     prose, expected = next(blocks(path.read_text(encoding="utf-8")))
     assert expected is None

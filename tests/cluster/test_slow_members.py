@@ -207,7 +207,7 @@ def test_harmless_slowness_causes_no_finding_and_no_action(trouble, seconds):
 
 
 @pytest.mark.parametrize("trouble", ["stuck=etcd-2", "delay-etcd-1=200", "fsync-etcd-2=200"])
-def test_the_flag_turns_off_the_actions_but_not_the_report(trouble):
+def test_with_repairs_disabled_a_slow_member_is_reported_but_left_alone(trouble):
     cluster = Cluster.healthy("repair_slow_members=false")
     assert actions(cluster.suffer(trouble, 360)) == []
     assert cluster.members_with("leaving") == cluster.members_with("draining") == []

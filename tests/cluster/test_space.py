@@ -38,16 +38,16 @@ def test_the_warning_starts_at_80_percent_of_the_quota() -> None:
     )
 
 
-def test_the_warning_clears_when_the_database_shrinks() -> None:
+def test_the_quota_warning_clears_when_the_database_shrinks() -> None:
     assert warnings(probed([(900, 500), (500, 500)])) == []
 
 
-def test_the_alarm_replaces_the_warning() -> None:
+def test_the_nospace_alarm_replaces_the_quota_warning() -> None:
     [warning] = warnings(probed([(1000, 1000)], "nospace=etcd-1"))
     assert warning.startswith("nospace")
 
 
-def test_defragments_nothing_without_the_flag() -> None:
+def test_nothing_is_defragmented_unless_auto_defrag_is_enabled() -> None:
     assert not any(isinstance(one, Defragment) for one in probed([(900, 100)] * 6).asked)
 
 

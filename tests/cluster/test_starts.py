@@ -68,7 +68,7 @@ def test_the_cause_of_a_failed_bootstrap_is_shown_during_the_next_one() -> None:
     assert says(stage).count(UNKNOWN_FLAG) == 1
 
 
-def test_the_cause_is_shown_while_the_next_learner_starts() -> None:
+def test_status_shows_why_the_previous_learner_failed_while_the_next_one_starts() -> None:
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 etcd-3\nfailed etcd-2\noutcome done remove etcd-2")
     stage.play("offers d\noutcome done add etcd-4")
@@ -78,7 +78,7 @@ def test_the_cause_is_shown_while_the_next_learner_starts() -> None:
     assert UNKNOWN_FLAG in says(stage)
 
 
-def test_the_answer_to_a_reconciliation_does_not_hide_the_cause() -> None:
+def test_a_reconciliation_update_does_not_hide_why_a_member_fails_to_start() -> None:
     stage = launched()
     report(stage, "etcd-1-1", TaskState.STARTING, healthy=False, message=UNKNOWN_FLAG)
     report(stage, "etcd-1-1", TaskState.STARTING, healthy=False, uuid="", message="Reconciliation")
@@ -111,7 +111,7 @@ def test_a_cni_network_is_named_as_unsupported() -> None:
     assert "CNI network net1, which is not supported" in says(stage)
 
 
-def test_more_memory_after_a_kill_is_a_finding_until_the_flag_is_raised() -> None:
+def test_status_warns_of_extra_memory_after_an_oom_kill_until_the_limit_flag_is_raised() -> None:
     """It is in the record, so the next scheduler shows it, too."""
 
     def found() -> list[str]:

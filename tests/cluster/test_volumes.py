@@ -139,7 +139,7 @@ def test_a_destroyed_volume_is_forgotten_without_another_offer() -> None:
     assert settled.model.record.volumes_left == ()
 
 
-def test_a_forgotten_members_volume_is_destroyed_only_after_it_was_read() -> None:
+def test_an_unrecorded_volume_is_destroyed_only_after_its_data_has_been_inspected() -> None:
     """Its agent was down when the volume should have been destroyed."""
     found = with_unknown_volumes(record(1, 3), [of_etcd_2(record())], 5.0, DAY)
     assert [(left.member, left.until) for left in found.volumes_left] == [("etcd-2", DAY + 5.0)]

@@ -30,7 +30,7 @@ def read(folder):
     return setup_of([f"-config={folder}/scheduler.yaml"])
 
 
-def test_a_moved_folder_has_tls_and_decryptable_backups_without_warnings(tmp_path):
+def test_the_generated_folder_still_gives_tls_and_encrypted_backups_after_it_is_moved(tmp_path):
     output = init(tmp_path / "first", *FLAGS)
     folder = (tmp_path / "first").rename(tmp_path / "standby")
     setup = read(folder)

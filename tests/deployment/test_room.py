@@ -105,10 +105,10 @@ def test_a_lack_of_room_is_explained(case, cause):
         reserved_for("etcd"),
     ],
 )
-def test_resources_that_mesos_would_offer_count_as_room(case):
+def test_resources_that_mesos_would_offer_count_as_room_for_members(case):
     assert room(**case).startswith("room for 3 of 3")
 
 
-def test_a_quota_that_one_offer_uses_up_is_a_warning(caplog):
+def test_the_check_warns_of_a_role_quota_that_a_single_offer_would_use_up(caplog):
     room(quota={"cpus": 3})
     assert "raise it by 6" in caplog.text

@@ -62,7 +62,7 @@ def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, 
     assert tree(tmp_path) == before
 
 
-def test_an_update_follows_the_settings_and_keeps_the_user_and_the_old_unit(tmp_path):
+def test_updating_a_systemd_unit_applies_the_config_keeps_the_user_and_saves_a_copy(tmp_path):
     init(tmp_path, *FLAGS)
     config = tmp_path / "scheduler.yaml"
     config.write_text(config.read_text().replace("s3://backups/etcd", f"file://{tmp_path}/link"))
@@ -76,7 +76,7 @@ def test_an_update_follows_the_settings_and_keeps_the_user_and_the_old_unit(tmp_
     assert [path.read_text() for path in tmp_path.glob("*.old")] == [old]
 
 
-def test_an_update_needs_only_a_valid_file_of_one_daemon(tmp_path):
+def test_updating_systemd_units_needs_a_valid_config_file_for_only_one_daemon(tmp_path):
     with pytest.raises(BadUsage, match="name a folder from init"):
         update(tmp_path)
     (tmp_path / "proxy.yaml").write_text("cluster-nam: shop")

@@ -31,7 +31,7 @@ def section(page, heading):
 
 
 @pytest.mark.parametrize("heading", FLAGS_BY_HEADING)
-def test_exactly_the_flags_of_a_command_are_reachable_from_its_section(heading):
+def test_each_commands_section_lists_or_links_to_exactly_its_flags(heading):
     page = commands.page()
     text = section(page, heading)
     if heading == ctl.PROGRAM:
@@ -63,7 +63,7 @@ def test_every_finding_and_reason_appears_once():
     assert sorted(re.findall(r"[-|>] `(\w+)`: ", page)) == sorted(map(str, Code))
 
 
-def test_the_codes_have_no_empty_cell_and_no_unclear_placeholder():
+def test_the_page_of_codes_has_no_empty_cell_and_no_unclear_placeholder():
     page = codes.page()
     assert not re.findall(r"\| +\||\*(?:said|given|because|theirs|has|runs)\*", page)
     assert "| *detail* | `said` |" in page
@@ -95,7 +95,7 @@ def test_every_option_of_the_simulation_is_listed_with_its_default():
     assert rows["faults_wanted"].startswith("`8` | How many faults")
 
 
-def test_a_stale_operation_is_removed_and_the_rest_of_the_page_stays(tmp_path):
+def test_regenerating_the_api_page_removes_a_stale_operation_and_keeps_the_rest(tmp_path):
     current = (ROOT / "docs/reference/http-api.md").read_text()
     header = "| dry run |\n|---|---|---|---|\n"
     assert header in current

@@ -13,7 +13,7 @@ CHARTS = sorted(f"statecharts/{path.stem}.md" for path in (ROOT / "statecharts")
 
 
 @pytest.mark.parametrize("target", [*CHARTS, "etcdmesos/cluster/safety/gate.py"])
-def test_the_architecture_links_to_every_chart_and_the_gate(target):
+def test_the_architecture_page_links_to_every_statechart_and_the_safety_checks(target):
     assert f"../../{target}" in LINK.findall(
         (ROOT / "docs" / "internals/architecture.md").read_text()
     )

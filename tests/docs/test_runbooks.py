@@ -41,7 +41,7 @@ def test_the_index_lists_the_alerts_by_severity(label, severity):
     assert manual.LINK.findall(item) == [(name, f"#{name.lower()}") for name in names]
 
 
-def test_the_command_in_the_header_makes_every_link_absolute():
+def test_the_sed_command_in_the_alerts_file_makes_every_runbook_link_absolute():
     (script,) = re.findall(r"^# +sed '(.*)'", ALERTS, re.MULTILINE)
     for rule in rules(subprocess.check_output(["sed", script], input=ALERTS, text=True)):
         assert re.fullmatch(rf"https://\S+/docs/{PAGE}#\w+", rule["annotations"]["runbook_url"])

@@ -182,5 +182,5 @@ def test_every_documented_command_flag_and_metric_exists(file):
         ('etcd_mesos_findings{kind="dead"}', "etcd_mesos_findings,kind=dead"),
     ],
 )
-def test_a_planted_mistake_is_found(text, mistake):
+def test_the_documentation_check_finds_a_deliberately_inserted_mistake(text, mistake):
     assert mistakes(text) == [mistake]

@@ -12,7 +12,7 @@ from tests.support.real_etcd import VERSIONS, binary
 from tests.support.waiting import LIMIT
 
 
-def test_blockers_are_named_and_can_be_accepted(
+def test_the_dry_run_lists_what_blocks_an_adoption_and_the_operator_can_override_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     options, tls_identity = old_tls(tmp_path)

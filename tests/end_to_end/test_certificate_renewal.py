@@ -67,7 +67,9 @@ VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB"
     ("remedy", "size", "flags"),
     [("renewed", 3, VOLUMES), ("replaced", 3, ()), ("renewed", 1, ()), ("intermediate", 3, ())],
 )
-def test_a_valid_ca_recovers_an_expired_cluster(tmp_path, remedy, size, flags) -> None:
+def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
+    tmp_path, remedy, size, flags
+) -> None:
     """The same members serve every acknowledged write.  An intermediate needs no restart."""
     root, late = Ca("root"), time.time() + 900 * DAY
     ca, parents = root, []
@@ -91,7 +93,9 @@ def test_a_valid_ca_recovers_an_expired_cluster(tmp_path, remedy, size, flags) -
 
 
 @pytest.mark.long
-def test_only_the_operator_restarts_an_expired_member_with_plain_clients(tmp_path) -> None:
+def test_a_member_serving_without_tls_after_certificate_expiry_restarts_only_on_request(
+    tmp_path,
+) -> None:
     """With -tls-optional, the only member still serves the clients that use no TLS."""
     ca = Ca("root")
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + 45))

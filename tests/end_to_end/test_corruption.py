@@ -30,7 +30,7 @@ def drill_of(here, name=""):
     return until(drilled, f"a drill of {name or 'a backup'}")
 
 
-def test_a_corrupt_leader_is_withdrawn_and_replaced_and_its_data_is_kept(tmp_path):
+def test_a_corrupt_leader_is_taken_out_of_service_and_replaced_and_its_data_is_kept(tmp_path):
     flags = ("-compare-interval=2s",)
     with cluster_with_keys(tmp_path, *flags) as here:
         assert drill_of(here)["hash_compared"]

@@ -38,7 +38,7 @@ def running_tasks(here: Stand) -> set[str]:
     return {task["id"] for task in framework["tasks"] if task["state"] == "TASK_RUNNING"}
 
 
-def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
+def test_the_data_of_a_single_member_cluster_survives_a_full_disk(tmp_path: Path) -> None:
     """etcd crashes again and again, a new scheduler takes over, and the agent restarts.  When space
     is freed, the same task serves the same data."""
     work = tmp_path / "work"
@@ -105,7 +105,9 @@ def half_replayed_peer(peer_url: str, cluster_id: str) -> Iterator[None]:
             server.shutdown()
 
 
-def test_members_restart_although_a_replaying_peer_does_not_list_them(tmp_path: Path) -> None:
+def test_crashed_members_restart_although_a_lagging_peers_member_list_lacks_them(
+    tmp_path: Path,
+) -> None:
     """Two etcds crash while the third does not list them.  Both restart in their tasks, with the
     writes that the third has missed."""
     with (

@@ -131,7 +131,7 @@ def test_the_snapshot_of_a_survivor_is_encrypted(tmp_path: Path) -> None:
         assert "undamaged" in here.ctl("backup", "verify", manifest.stem, given)
 
 
-def test_released_executors_give_encrypted_backups_that_a_released_ctl_ignores(tmp_path) -> None:
+def test_backups_from_old_executors_are_encrypted_and_an_old_ctl_ignores_them(tmp_path) -> None:
     folder = tmp_path / "backups" / "mycluster"
     flags = ("-cluster-size=1", f"-backup-url=file://{folder.parent}")
     with stand(tmp_path, "-agents=1") as here:

@@ -84,7 +84,9 @@ def cut_power_until_reseeded(here: Cluster) -> None:
         here.stand.inject("agent/return", agent=agent)
 
 
-def test_writes_are_recovered_after_a_power_cut(tmp_path: Path) -> None:
+def test_writes_lost_in_a_reseed_after_a_power_cut_are_recovered_from_former_members(
+    tmp_path: Path,
+) -> None:
     """New tasks read the data in the old sandboxes, and send it to the backup target.  A key that
     the new cluster has changed is only overwritten on request.  A change log would leave nothing
     to recover."""
@@ -115,7 +117,9 @@ def test_writes_are_recovered_after_a_power_cut(tmp_path: Path) -> None:
         assert lost(here) == {}
 
 
-def test_writes_are_recovered_after_a_partition(tmp_path: Path) -> None:
+def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_members(
+    tmp_path: Path,
+) -> None:
     """The old members' etcds are stopped, and their tasks stay.  This cluster has TLS and users,
     no backup target, and another scheduler in the end."""
     tls = Certificates.create(tmp_path / "tls")
@@ -147,7 +151,9 @@ def test_writes_are_recovered_after_a_partition(tmp_path: Path) -> None:
         assert "leftovers" not in here.stand.record()
 
 
-def test_leftover_volumes_that_block_new_members_can_be_read_and_released(tmp_path: Path) -> None:
+def test_former_members_volumes_that_block_new_members_can_be_read_and_freed(
+    tmp_path: Path,
+) -> None:
     """Each agent has room for one volume, and there is no backup target."""
     with on_three_agents(
         tmp_path, "-mesos-role=etcd", "-volume-size=5000", "-sandbox-disk-limit=1024"

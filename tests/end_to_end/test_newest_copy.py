@@ -49,7 +49,9 @@ def test_a_backup_that_is_newer_than_the_survivor_is_used(tmp_path: Path) -> Non
         assert orders_in(here) == ORDERS
 
 
-def test_a_restarted_seed_keeps_the_writes_that_it_accepted(tmp_path: Path) -> None:
+def test_a_member_restarted_during_a_reseed_keeps_the_new_writes_that_it_accepted(
+    tmp_path: Path,
+) -> None:
     """Clients write to the seed while the scheduler is suspended.  Then its executor is killed."""
     with cluster(tmp_path, QUICK_RESEED) as here:
         sandbox = here.sandbox("etcd-3")

@@ -14,7 +14,7 @@ from tests.end_to_end.schedulers import healthy
 from tests.end_to_end.stand import get, until
 
 
-def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
+def test_an_accidental_change_is_found_in_the_change_log_and_undone(tmp_path: Path) -> None:
     """The test restores single keys, and then a new cluster whose scheduler is restarted."""
     with cluster_with_keys(tmp_path, "-change-log-interval=2", size=1) as here:
         admin, url = here.scheduler.admin, here.healthy()["members"][0]["clientURL"]

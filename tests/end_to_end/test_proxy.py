@@ -169,7 +169,9 @@ def found(etcd: EtcdCluster) -> discovery.Cluster:
     return discovery.Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
 
 
-def test_a_reseeded_cluster_is_followed_once_it_is_announced(tmp_path: Path) -> None:
+def test_the_proxy_switches_to_a_reseeded_cluster_once_the_scheduler_reports_its_id(
+    tmp_path: Path,
+) -> None:
     """After the scheduler announces a new cluster ID, no client reaches the old members, although
     they are still healthy."""
     version, servers = "3.5.30", list[Server]()

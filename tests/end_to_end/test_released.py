@@ -26,7 +26,9 @@ from tests.support.real_mesos import mesos, needed
 pytestmark = pytest.mark.requires.with_args(released_executables)
 
 
-def test_a_released_cluster_is_taken_over_healed_and_restored(tmp_path: Path) -> None:
+def test_a_cluster_started_by_an_earlier_release_is_taken_over_healed_and_restored(
+    tmp_path: Path,
+) -> None:
     """The takeover restarts no member, and the released executors obey the new scheduler."""
     backups = tmp_path / "backups"
     backups.mkdir()
@@ -54,7 +56,7 @@ def test_a_released_cluster_is_taken_over_healed_and_restored(tmp_path: Path) ->
         assert report["source"] == oldest.stem
 
 
-def test_the_released_version_restores_a_backup_that_has_a_change_log(tmp_path: Path) -> None:
+def test_an_earlier_release_restores_a_backup_that_has_a_change_log(tmp_path: Path) -> None:
     """It restores the snapshot and ignores the log.  A snapshot that was built from the log is an
     ordinary file to it."""
     with cluster_with_keys(tmp_path, size=1) as here:
@@ -77,7 +79,7 @@ def test_the_released_version_restores_a_backup_that_has_a_change_log(tmp_path: 
             assert keys(healthy(released)["members"][0]["clientURL"], "key-") == expected
 
 
-def test_a_released_executor_ignores_an_unknown_command(tmp_path: Path) -> None:
+def test_an_executor_of_an_earlier_release_ignores_an_unknown_command(tmp_path: Path) -> None:
     """Its member keeps serving, and it executes the next command."""
     program = (str(released_executables() / "etcd-mesos-executor"),)
     with closing(Daemon(tmp_path, program=program)) as daemon:
@@ -91,7 +93,9 @@ def test_a_released_executor_ignores_an_unknown_command(tmp_path: Path) -> None:
 
 @needed
 @pytest.mark.long
-def test_a_released_cluster_is_moved_to_volumes(tmp_path: Path) -> None:
+def test_a_cluster_started_by_an_earlier_release_is_moved_to_persistent_volumes(
+    tmp_path: Path,
+) -> None:
     """The operator replaces the members one by one, while the cluster serves."""
     with mesos(tmp_path, agents=4) as real, stand_on_master(tmp_path, real.master.address) as here:
         released = here.scheduler(executables=released_executables())

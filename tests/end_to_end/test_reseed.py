@@ -81,7 +81,7 @@ def test_losing_four_of_five_members_reseeds_and_regrows_to_five(
 
 
 @pytest.mark.long
-def test_a_survivor_that_was_restarted_without_quorum_is_measured_on_a_copy(tmp_path: Path) -> None:
+def test_a_reseed_works_from_a_survivor_that_was_restarted_without_quorum(tmp_path: Path) -> None:
     """The survivor serves no client, so it gives no live snapshot.  Its data is not changed."""
     with cluster(tmp_path, QUICK_RESEED) as here:
         scheduler = here.scheduler.daemon.process.pid
@@ -96,7 +96,7 @@ def test_a_survivor_that_was_restarted_without_quorum_is_measured_on_a_copy(tmp_
 
 
 @pytest.mark.long
-def test_a_full_survivor_becomes_the_seed(tmp_path: Path) -> None:
+def test_a_reseed_works_from_a_survivor_whose_database_is_full(tmp_path: Path) -> None:
     """With NOSPACE, the survivor rejects writes but still gives a snapshot.
 
     The new cluster inherits the alarm, which the operator must disarm.
@@ -131,7 +131,9 @@ def make_room(client_url: str) -> None:
 
 
 @pytest.mark.long
-def test_an_older_survivor_becomes_the_seed_only_if_the_operator_names_it(tmp_path: Path) -> None:
+def test_a_reseed_uses_a_survivor_with_older_data_only_if_the_operator_names_it(
+    tmp_path: Path,
+) -> None:
     """The best survivor's disk is unwritable.  Writes that only it had are reported as missing."""
     with cluster(tmp_path, QUICK_RESEED, size=5) as here:
         (here.sandbox("etcd-4") / "reseed").write_text("where a folder has to be")

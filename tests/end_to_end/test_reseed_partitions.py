@@ -30,7 +30,9 @@ pytestmark = pytest.mark.long
 PARTED = ("etcd-1", "etcd-2")
 
 
-def test_a_partitioned_majority_is_reseeded_only_with_policy_timeout(tmp_path: Path) -> None:
+def test_only_the_timeout_policy_reseeds_while_the_majority_is_partitioned_away(
+    tmp_path: Path,
+) -> None:
     """The policy `proven` starts no reseed.
 
     The policy `timeout` does, and warns of a second cluster.  That cluster is stopped when it
@@ -96,7 +98,7 @@ def put_elsewhere(
     return done.returncode == 0
 
 
-def test_an_executor_that_does_not_confirm_the_hold_is_shut_down(tmp_path: Path) -> None:
+def test_an_executor_that_does_not_confirm_stopping_etcd_is_shut_down(tmp_path: Path) -> None:
     """Its member has the newest data, so it is restarted and becomes the seed."""
     with cluster(tmp_path, QUICK_RESEED, size=5) as here:
         with here.writing("etcd-1", "etcd-2", "etcd-3", "etcd-5") as writer:

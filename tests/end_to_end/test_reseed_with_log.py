@@ -94,7 +94,9 @@ class Accident:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])
-def test_writes_that_were_never_stored_are_recovered(tmp_path: Path, version: str) -> None:
+def test_a_reseed_recovers_writes_that_exist_only_in_the_schedulers_memory(
+    tmp_path: Path, version: str
+) -> None:
     """The backup target fails before the survivor freezes, and stays down."""
     with logged_cluster(tmp_path, version, None) as cluster:
         accident = Accident(cluster)
@@ -113,7 +115,9 @@ def test_writes_that_were_never_stored_are_recovered(tmp_path: Path, version: st
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("version", ["3.5.30", pytest.param("3.4.23", marks=pytest.mark.long)])
-def test_the_next_scheduler_recovers_the_stored_writes(tmp_path: Path, version: str) -> None:
+def test_a_reseed_by_the_next_scheduler_recovers_writes_from_the_stored_change_log(
+    tmp_path: Path, version: str
+) -> None:
     """The scheduler is lost with the majority.  The segments are encrypted, and the extended
     snapshot becomes the last backup of the lost cluster."""
     with logged_cluster(tmp_path, version, Key.new()) as cluster:
@@ -132,7 +136,9 @@ def test_the_next_scheduler_recovers_the_stored_writes(tmp_path: Path, version: 
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_a_backup_with_the_log_replaces_a_failed_extension(tmp_path: Path) -> None:
+def test_a_reseed_uses_a_backup_if_replaying_the_log_on_the_survivors_snapshot_fails(
+    tmp_path: Path,
+) -> None:
     """The extension fails because a folder occupies the path of the extended snapshot."""
     with logged_cluster(tmp_path, "3.5.30", None) as cluster:
         accident = Accident(cluster)

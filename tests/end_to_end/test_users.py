@@ -88,7 +88,7 @@ def places_of_the_password(here: Cluster) -> list[str]:
 
 
 @on_each_etcd
-def test_a_cluster_whose_users_refuse_the_scheduler_is_left_alone(
+def test_no_member_is_replaced_if_etcd_authentication_locks_the_scheduler_out(
     version: str, tmp_path: Path
 ) -> None:
     """/healthz reports success and names the missing flag.  No member is stopped or replaced."""
@@ -116,7 +116,9 @@ def test_a_reseed_keeps_the_keys_and_the_users(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @on_each_etcd
-def test_a_snapshot_with_users_makes_a_new_cluster(version: str, tmp_path: Path) -> None:
+def test_a_new_cluster_starts_from_a_snapshot_that_has_authentication_enabled(
+    version: str, tmp_path: Path
+) -> None:
     """The new cluster has the snapshot's users, so the credentials file must name one of them."""
     saved = tmp_path / "saved.db"
     with etcd_cluster(version, 1, tmp_path / "before") as before:

@@ -28,7 +28,7 @@ def tell(world: World) -> None:
         world.end(message)
 
 
-def test_a_repeated_backup_order_uploads_once_and_reports_the_status() -> None:
+def test_a_repeated_backup_command_uploads_once_and_reports_the_status() -> None:
     world = serving()
     world.order(backup())
     world.order(backup())
@@ -96,7 +96,7 @@ def test_cancelling_a_finished_backup_leaves_it_sent() -> None:
     assert last(world).sending is Sending.SENT
 
 
-def test_a_hold_stops_a_running_backup() -> None:
+def test_a_command_to_keep_etcd_stopped_cancels_a_running_backup() -> None:
     """A backup that reads from etcd must not keep it from stopping."""
     world = serving()
     world.order(backup())
@@ -118,7 +118,7 @@ def test_a_backup_fails_if_etcd_is_not_serving() -> None:
     assert last(world).sending is Sending.FAILED
 
 
-def test_the_upload_of_a_kept_snapshot_continues_during_seeding() -> None:
+def test_the_upload_of_a_saved_snapshot_continues_while_the_member_is_reseeded() -> None:
     world = held()
     saved, order = world.report.snapshot, backup_kept(world)
     assert saved is not None
@@ -136,7 +136,7 @@ def test_the_upload_of_a_kept_snapshot_continues_during_seeding() -> None:
     assert last(world).revision == saved.revision
 
 
-def test_a_kept_snapshot_is_sent_after_a_release_too() -> None:
+def test_a_saved_snapshot_can_still_be_uploaded_after_the_reseed_is_cancelled() -> None:
     world = held()
     order = backup_kept(world)
     world.order(release(3))
@@ -146,7 +146,7 @@ def test_a_kept_snapshot_is_sent_after_a_release_too() -> None:
     assert last(world).sending is Sending.SENT
 
 
-def test_a_path_that_is_not_a_kept_snapshot_is_not_uploaded() -> None:
+def test_a_path_that_is_not_one_of_the_executors_saved_snapshots_is_not_uploaded() -> None:
     world = held()
     world.order(backup_kept(world, "../../other"))
     assert not world.of(SendBackup)
@@ -167,7 +167,7 @@ def test_killing_the_task_cancels_its_backup() -> None:
     assert world.of(StopBackup)
 
 
-def test_orders_of_a_scheduler_that_was_replaced_are_refused() -> None:
+def test_backup_commands_from_a_superseded_scheduler_are_refused() -> None:
     world = serving()
     world.order(backup(epoch=9))
     world.order(backup(OTHER, epoch=4))

@@ -67,7 +67,7 @@ def test_a_member_without_tls_makes_no_key() -> None:
     assert (world.keys_made, world.certificate_requests) == (0, [])
 
 
-def test_a_lost_request_is_repeated() -> None:
+def test_an_unanswered_certificate_request_is_repeated_with_the_same_key() -> None:
     """Mesos delivers a message at most once; a scheduler may not be there yet."""
     world = launched_with_tls()
     world.pass_time(3.5)
@@ -142,7 +142,7 @@ def test_a_crashed_etcd_restarts_without_waiting_for_a_new_certificate() -> None
 
 
 @pytest.mark.parametrize("renew", [False, True])
-def test_the_expiry_is_reported_to_a_new_scheduler(renew) -> None:
+def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
     """That scheduler may also have the certificate renewed early."""
     world = serving()
     world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))

@@ -275,7 +275,9 @@ def examples(name: str, world: World) -> Iterator[Event]:
 
 
 @pytest.mark.parametrize(("phase", "name"), list(product(DEFINITION.states, EVENTS)))
-def test_every_cell_is_a_legal_step_or_an_illegal_event(phase: str, name: str) -> None:
+def test_every_event_in_every_phase_is_handled_unless_the_statechart_forbids_it(
+    phase: str, name: str
+) -> None:
     """A legal step ends in a known phase, and its wake-up time, if any, is in the future."""
     world = WORLDS[phase]()
     model = world.model
@@ -294,6 +296,6 @@ def test_every_cell_is_a_legal_step_or_an_illegal_event(phase: str, name: str) -
             assert evolve(step.model, log_message="", save_at=None) == evolve(model, log_message="")
 
 
-def test_the_worlds_reach_every_phase() -> None:
+def test_the_test_setups_cover_every_executor_phase() -> None:
     """The product above covers the whole chart."""
     assert set(WORLDS) == set(DEFINITION.states)

@@ -28,7 +28,9 @@ DESCRIBE = DescribeCopy(task_id=TASK, epoch=99)
 @pytest.mark.parametrize(
     "phase", sorted(set(WORLDS) - {"waiting", "preparing", "seeding", "ended"})
 )
-def test_answers_any_epoch_without_adopting_it(phase: str, epoch: int) -> None:
+def test_a_data_query_with_any_scheduler_epoch_is_answered_without_saving_that_epoch(
+    phase: str, epoch: int
+) -> None:
     """A scheduler with an old record has a low epoch, and needs the answer most."""
     world = WORLDS[phase]()
     record = world.model.record
@@ -51,7 +53,9 @@ def test_answers_any_epoch_without_adopting_it(phase: str, epoch: int) -> None:
 
 
 @pytest.mark.parametrize(("phase", "move"), [("preparing", Prepare), ("seeding", RestoreSeed)])
-def test_answers_after_the_data_was_moved(phase: str, move: type[Prepare | RestoreSeed]) -> None:
+def test_a_data_query_is_answered_only_after_the_data_directory_has_finished_moving(
+    phase: str, move: type[Prepare | RestoreSeed]
+) -> None:
     """The data directory is empty for a moment, which must not be reported as missing data."""
     world = WORLDS[phase]()
     world.order(DESCRIBE)
@@ -61,7 +65,7 @@ def test_answers_after_the_data_was_moved(phase: str, move: type[Prepare | Resto
     assert len(world.copy_reports) == 1
 
 
-def test_reads_again_if_a_seeding_began_during_the_read() -> None:
+def test_the_data_directory_is_read_again_if_a_reseed_began_during_the_read() -> None:
     world = held()
     world.order(DESCRIBE)
     world.order(seed(world))
@@ -71,7 +75,7 @@ def test_reads_again_if_a_seeding_began_during_the_read() -> None:
     assert [report.cluster_id for report in world.copy_reports] == [CLUSTER_ID]
 
 
-def test_reports_no_data_for_a_refused_task() -> None:
+def test_a_data_query_reports_no_data_if_the_tasks_launch_was_refused() -> None:
     world = World()
     world.boot()
     world.feed(ev.TaskLaunched(task_id=TASK, data=b"{", task_info="{}"))
@@ -82,7 +86,9 @@ def test_reports_no_data_for_a_refused_task() -> None:
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
-def test_reads_cluster_id_and_revision_from_the_data(version: str, tmp_path: Path) -> None:
+def test_the_cluster_id_and_revision_are_read_from_the_data_directory(
+    version: str, tmp_path: Path
+) -> None:
     """The values equal etcd's own: for an empty database, a large one, a compacted one, and after
     etcd was killed."""
     posted = Posted()

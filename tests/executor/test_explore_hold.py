@@ -204,7 +204,9 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
         pytest.param(TWO_SCHEDULERS, 0, 3, 0, id="three faults", marks=pytest.mark.long),
     ],
 )
-def test_holds_and_releases_are_obeyed_in_every_interleaving(orders, exits, faults, seconds):
+def test_commands_to_stop_and_resume_etcd_are_obeyed_in_every_interleaving(
+    orders, exits, faults, seconds
+):
     result = search(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
     assert result, str(result)
     assert {"starting", "running", "restarting", "holding", "held"}.isdisjoint(result.unreached)
@@ -261,7 +263,9 @@ def misses_an_early_release(context):
         ("may_run", misses_an_early_release, ONE_ATTEMPT, 0, "waits forever while holding"),
     ],
 )
-def test_finds_a_planted_bug(name, bug, orders, seconds, message):
+def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_executor(
+    name, bug, orders, seconds, message
+):
     planted = CONTROLLER.without_invariants().variant(**{name: bug})
     result = search(planted, orders, exits=1, faults=1, seconds=seconds)
     assert result.counterexample is not None, result

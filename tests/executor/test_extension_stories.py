@@ -16,7 +16,7 @@ def extended() -> World:
     return world
 
 
-def test_the_extended_snapshot_becomes_the_seed_and_the_first_one_stays() -> None:
+def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original() -> None:
     world = extended()
     own, made = world.report.snapshot, world.report.extended
     assert (world.report.standing, own.revision, made.revision) == (ExecutorState.HELD, 5, 9)
@@ -29,7 +29,7 @@ def test_the_extended_snapshot_becomes_the_seed_and_the_first_one_stays() -> Non
     assert set(world.sandbox.snapshots) == {own.path, made.path}
 
 
-def test_earlier_schedulers_can_read_reports_before_and_after_the_attempt() -> None:
+def test_reports_omit_the_extended_field_outside_a_reseed_so_old_schedulers_can_read_them() -> None:
     assert b'"extended"' not in encode(held().report)
     for order in (release(), hold(3)):
         world = extended()
@@ -38,7 +38,7 @@ def test_earlier_schedulers_can_read_reports_before_and_after_the_attempt() -> N
         assert b'"extended"' not in encode(world.report)
 
 
-def test_an_extension_is_refused_without_a_hold_or_a_snapshot() -> None:
+def test_replaying_the_change_log_is_refused_unless_etcd_is_stopped_and_has_a_snapshot() -> None:
     world = surviving()
     world.order(extend())
     world.settle()
@@ -50,7 +50,7 @@ def test_an_extension_is_refused_without_a_hold_or_a_snapshot() -> None:
     assert world.report.reason == "there is no snapshot to extend"
 
 
-def test_a_failed_second_extension_leaves_the_first_one() -> None:
+def test_a_failed_second_change_log_replay_keeps_the_result_of_the_first() -> None:
     world = extended()
     first = world.report.extended
     world.order(extend(revision=12))
@@ -61,7 +61,7 @@ def test_a_failed_second_extension_leaves_the_first_one() -> None:
     assert (world.report.failed, world.report.extended) == ("extend", first)
 
 
-def test_a_failed_extension_is_not_reported_to_the_next_scheduler() -> None:
+def test_a_failed_change_log_replay_is_not_reported_to_the_next_scheduler() -> None:
     """The extension may fail before or after the takeover."""
     for before in (True, False):
         world = held()
@@ -75,7 +75,7 @@ def test_a_failed_extension_is_not_reported_to_the_next_scheduler() -> None:
         assert (world.report.standing, world.report.failed) == (ExecutorState.HELD, "")
 
 
-def test_a_seed_order_cancels_a_running_extension() -> None:
+def test_a_command_to_start_the_new_cluster_cancels_a_running_change_log_replay() -> None:
     world = held()
     own = world.report.snapshot
     world.order(extend())
@@ -85,7 +85,7 @@ def test_a_seed_order_cancels_a_running_extension() -> None:
     assert world.report.standing is ExecutorState.SEEDED
 
 
-def test_the_first_snapshot_may_make_room_for_the_seed() -> None:
+def test_after_a_change_log_replay_the_original_snapshot_may_be_deleted_to_free_space() -> None:
     """If the seed then fails, the member reports no snapshot that it lacks."""
     world = extended()
     own = world.report.snapshot

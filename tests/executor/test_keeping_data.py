@@ -85,7 +85,7 @@ def test_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -> None:
     assert f"({BAD_OPTION}); gave up after 5 restarts" in last(world)[1]
 
 
-def test_keeps_data_that_was_taken_over_although_etcd_cannot_be_started() -> None:
+def test_data_inherited_from_an_earlier_task_is_kept_even_if_etcd_cannot_start() -> None:
     world = World()
     world.boot()
     world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
@@ -117,7 +117,7 @@ def test_reports_a_full_disk(log: str, disk_full: bool) -> None:
     assert DOWN not in data(world)
 
 
-def test_an_etcd_that_stays_up_is_not_down_although_it_does_not_answer() -> None:
+def test_an_etcd_that_stops_crashing_is_no_longer_reported_down_even_if_probes_fail() -> None:
     """It waits for a quorum, and the scheduler must not wait for free space instead."""
     world = serving()
     crash_loop(world, 1, disk_full=True)
@@ -158,7 +158,7 @@ def test_fails_the_task_if_the_only_data_is_gone() -> None:
     assert data(world)["ended"] == "for good"
 
 
-def test_keeps_the_data_that_was_set_aside_if_the_seed_loses_its_own() -> None:
+def test_the_original_data_is_kept_if_a_reseeded_member_loses_its_new_data() -> None:
     """The scheduler can still undo the seed."""
     world = held()
     world.health = health()

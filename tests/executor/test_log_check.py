@@ -21,7 +21,7 @@ from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
 
 
-def test_each_log_check_is_answered_once_the_member_serves() -> None:
+def test_each_request_to_check_the_wal_is_answered_once_the_member_serves() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -34,7 +34,9 @@ def test_each_log_check_is_answered_once_the_member_serves() -> None:
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
-def test_v2_requests_stop_blocking_after_the_next_snapshot(version: str, tmp_path: Path) -> None:
+def test_the_wal_check_stops_reporting_v2_requests_after_the_next_raft_snapshot(
+    version: str, tmp_path: Path
+) -> None:
     """etcd up to 3.5 writes them at each start.  No v3 request is mistaken for a v2 request."""
     posted = Posted()
     work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
@@ -62,7 +64,7 @@ def test_v2_requests_stop_blocking_after_the_next_snapshot(version: str, tmp_pat
         last_v2_entry(tmp_path)
 
 
-def test_only_the_v2_store_order_searches_the_v2_store() -> None:
+def test_the_v2_store_is_searched_only_on_request_and_not_by_a_plain_wal_check() -> None:
     world = World()
     world.boot()
     world.feed(launched())

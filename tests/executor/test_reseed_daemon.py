@@ -58,7 +58,7 @@ def served(url: str) -> Callable[[], bool]:
     return leads
 
 
-def test_the_executor_seeds_from_its_snapshot_and_undoes_the_seed(
+def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     daemon: Daemon, tool: Tool
 ) -> None:
     pid = daemon.run()

@@ -46,7 +46,7 @@ from tests.executor.world import SPEC, TASK, World, health, launched
 # Orders
 
 
-def test_repeated_snapshot_orders_take_one_snapshot_while_etcd_runs() -> None:
+def test_repeated_snapshot_commands_take_one_snapshot_while_etcd_runs() -> None:
     world = surviving()
     world.order(snapshot())
     world.order(snapshot())
@@ -61,7 +61,7 @@ def test_repeated_snapshot_orders_take_one_snapshot_while_etcd_runs() -> None:
     assert world.etcd_run is not None
 
 
-def test_a_failed_snapshot_is_reported_and_retried_on_the_next_order() -> None:
+def test_a_failed_snapshot_is_reported_and_retried_on_the_next_command() -> None:
     world = surviving()
     world.order(snapshot())
     world.fail(world.of(SaveSnapshot)[0], "etcd sent nothing for 5 s")
@@ -73,7 +73,7 @@ def test_a_failed_snapshot_is_reported_and_retried_on_the_next_order() -> None:
     assert world.report.snapshot is not None
 
 
-def test_a_hold_is_on_disk_before_etcd_is_stopped() -> None:
+def test_a_command_to_keep_etcd_stopped_is_saved_to_disk_before_etcd_is_signalled() -> None:
     """The record's save and the signal are one step: commands wait for saves."""
     world = surviving()
     world.order(hold())
@@ -91,7 +91,7 @@ def test_a_hold_is_on_disk_before_etcd_is_stopped() -> None:
     assert len(world.started) == 1
 
 
-def test_a_hold_kills_etcd_at_once_if_a_snapshot_is_saved() -> None:
+def test_a_stop_command_kills_etcd_at_once_if_a_snapshot_is_already_saved() -> None:
     """Without quorum it would wait for proposals that hang; the snapshot has what a kill loses."""
     world = surviving()
     world.order(snapshot())
@@ -100,7 +100,7 @@ def test_a_hold_kills_etcd_at_once_if_a_snapshot_is_saved() -> None:
     assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGKILL]
 
 
-def test_a_held_task_is_reported_as_running_and_unhealthy() -> None:
+def test_a_task_whose_etcd_is_kept_stopped_is_reported_as_running_and_unhealthy() -> None:
     """The status update is a second channel besides the framework message."""
     world = held()
     last = list(world.at_agent.values())[-1]
@@ -108,7 +108,7 @@ def test_a_held_task_is_reported_as_running_and_unhealthy() -> None:
     assert last.message == "held by epoch 4, generation 2"
 
 
-def test_a_hold_that_cannot_be_saved_fails_and_leaves_etcd_running() -> None:
+def test_a_stop_command_that_cannot_be_saved_fails_and_leaves_etcd_running() -> None:
     world = surviving()
     world.feed_unsaved(ev.MessageReceived(data=encode(hold())))
     assert not world.of(SignalEtcd)
@@ -120,7 +120,7 @@ def test_a_hold_that_cannot_be_saved_fails_and_leaves_etcd_running() -> None:
     assert world.model.phase == "held"
 
 
-def test_a_hold_that_cannot_be_saved_does_not_cancel_an_earlier_stop() -> None:
+def test_a_stop_command_that_cannot_be_saved_does_not_cancel_an_earlier_stop() -> None:
     """etcd hangs after SIGTERM, so it must still be killed and restarted."""
     world = surviving()
     for order in (hold(2), release(2)):
@@ -160,7 +160,7 @@ def test_files_that_earlier_tasks_left_on_a_volume_can_be_discarded() -> None:
     assert [command.paths for command in world.of(RemoveKept)] == [left]
 
 
-def test_an_order_of_a_lower_epoch_is_refused_with_the_current_epoch() -> None:
+def test_a_command_from_an_older_scheduler_epoch_is_refused_with_the_current_epoch() -> None:
     world = held()
     saves = len(world.saved)
     world.order(hold(generation=9, epoch=3))
@@ -169,7 +169,7 @@ def test_an_order_of_a_lower_epoch_is_refused_with_the_current_epoch() -> None:
     assert len(world.saved) == saves
 
 
-def test_a_release_of_an_earlier_generation_is_ignored() -> None:
+def test_a_resume_command_from_an_earlier_reseed_is_ignored() -> None:
     world = held()
     world.order(release(generation=1))
     world.settle()
@@ -177,7 +177,7 @@ def test_a_release_of_an_earlier_generation_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("data", [b"\xff{", b"[]", b'{"epoch": 9}', b'{"type": "hold"}'])
-def test_a_message_that_is_not_an_order_is_ignored(data: bytes) -> None:
+def test_a_framework_message_that_is_not_a_command_is_ignored(data: bytes) -> None:
     """An epoch in such a message is not saved."""
     world = surviving()
     saves = len(world.saved)
@@ -186,14 +186,14 @@ def test_a_message_that_is_not_an_order_is_ignored(data: bytes) -> None:
     assert world.model.log_message.startswith("ignored")
 
 
-def test_an_order_for_another_task_is_ignored_including_its_epoch() -> None:
+def test_a_command_for_another_task_is_ignored_and_its_epoch_is_not_saved() -> None:
     world = surviving()
     world.order(evolve(hold(epoch=9), task_id="etcd-1-2"))
     assert world.model.phase == "running"
     assert world.model.record.epoch == 3
 
 
-def test_a_hold_before_the_launch_or_after_a_kill_is_ignored() -> None:
+def test_a_command_to_stop_etcd_is_ignored_before_the_launch_or_after_a_kill() -> None:
     """The scheduler repeats an order that arrives too early."""
     world = World()
     world.boot()
@@ -213,7 +213,7 @@ def test_a_hold_before_the_launch_or_after_a_kill_is_ignored() -> None:
 # Held from every phase
 
 
-def test_a_hold_while_preparing_delays_the_start_until_the_release() -> None:
+def test_a_stop_command_during_task_setup_keeps_etcd_from_starting_until_resumed() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -225,7 +225,7 @@ def test_a_hold_while_preparing_delays_the_start_until_the_release() -> None:
     assert world.started == [1]
 
 
-def test_a_hold_during_a_start_stops_the_new_process() -> None:
+def test_a_stop_command_while_etcd_is_starting_stops_the_new_process() -> None:
     world = surviving()
     world.etcd_exits(1)
     world.settle()
@@ -237,7 +237,7 @@ def test_a_hold_during_a_start_stops_the_new_process() -> None:
     assert world.model.phase == "held"
 
 
-def test_a_hold_after_a_crash_prevents_the_restart() -> None:
+def test_a_stop_command_after_a_crash_prevents_the_restart_of_etcd() -> None:
     world = surviving()
     world.etcd_exits(1)
     world.order(hold())
@@ -247,7 +247,7 @@ def test_a_hold_after_a_crash_prevents_the_restart() -> None:
     assert len(world.started) == 1
 
 
-def test_a_member_with_an_unreadable_log_is_still_held() -> None:
+def test_a_stop_command_succeeds_even_if_the_members_wal_is_unreadable() -> None:
     """Its commit index is unknown, and is reported as 0."""
     world = surviving()
     world.order(hold())
@@ -261,7 +261,7 @@ def test_a_member_with_an_unreadable_log_is_still_held() -> None:
     assert report.reason == "the member's log cannot be read: no write-ahead log"
 
 
-def test_a_released_member_serves_and_ignores_late_orders() -> None:
+def test_a_resumed_member_serves_and_ignores_late_commands_of_the_cancelled_reseed() -> None:
     """A hold of the next generation is obeyed."""
     world = held()
     world.order(release())
@@ -279,7 +279,7 @@ def test_a_released_member_serves_and_ignores_late_orders() -> None:
     assert world.model.phase == "held"
 
 
-def test_a_release_while_etcd_stops_restarts_it_after_its_exit() -> None:
+def test_a_resume_command_while_etcd_is_stopping_restarts_it_after_its_exit() -> None:
     world = surviving()
     world.order(hold())
     world.settle()
@@ -290,7 +290,7 @@ def test_a_release_while_etcd_stops_restarts_it_after_its_exit() -> None:
     assert world.started == [1, 2]
 
 
-def test_a_renewed_hold_keeps_the_snapshot() -> None:
+def test_a_stop_command_from_the_next_scheduler_keeps_the_saved_snapshot() -> None:
     """etcd has not run on the data since, so the snapshot is valid for a new scheduler too."""
     world = held()
     world.order(hold(generation=3, epoch=5))
@@ -303,7 +303,7 @@ def test_a_renewed_hold_keeps_the_snapshot() -> None:
 # Measured
 
 
-def test_a_copy_is_measured_when_there_is_no_snapshot() -> None:
+def test_a_stopped_member_without_a_snapshot_takes_one_from_a_copy_of_its_data() -> None:
     """An etcd that restarted without quorum cannot provide a snapshot while it runs."""
     world = surviving()
     world.order(hold())
@@ -319,7 +319,7 @@ def test_a_copy_is_measured_when_there_is_no_snapshot() -> None:
     assert world.sandbox.saved == 1
 
 
-def test_a_snapshot_behind_the_log_is_retaken_from_a_copy() -> None:
+def test_a_snapshot_older_than_the_wal_is_retaken_from_a_copy_of_the_data() -> None:
     """A seed from the old snapshot would lose the entries committed between it and the hold."""
     world = held()
     assert world.report.snapshot is not None
@@ -333,7 +333,7 @@ def test_a_snapshot_behind_the_log_is_retaken_from_a_copy() -> None:
     assert world.sandbox.saved == taken
 
 
-def test_a_failed_measurement_is_reported_and_the_member_stays_held() -> None:
+def test_a_failed_snapshot_of_copied_data_is_reported_and_etcd_stays_stopped() -> None:
     world = surviving()
     world.order(hold())
     stop(world)
@@ -344,7 +344,7 @@ def test_a_failed_measurement_is_reported_and_the_member_stays_held() -> None:
     assert (report.standing, report.failed) == (ExecutorState.HELD, "measure")
 
 
-def test_a_release_cancels_a_running_copy_before_starting_etcd() -> None:
+def test_a_resume_command_stops_the_temporary_etcd_before_starting_the_real_one() -> None:
     """Two etcd processes must never run at once."""
     world = surviving()
     world.order(hold())
@@ -357,7 +357,7 @@ def test_a_release_cancels_a_running_copy_before_starting_etcd() -> None:
     assert world.model.phase == "starting"
 
 
-def test_measure_and_seed_orders_are_refused_without_a_hold() -> None:
+def test_commands_to_copy_the_data_or_reseed_are_refused_unless_etcd_is_kept_stopped() -> None:
     world = surviving()
     world.order(measure())
     world.settle()
@@ -370,7 +370,7 @@ def test_measure_and_seed_orders_are_refused_without_a_hold() -> None:
 # Seeded
 
 
-def test_the_seed_starts_as_the_only_member_of_a_new_cluster() -> None:
+def test_a_reseeded_member_starts_as_the_only_member_of_a_new_cluster() -> None:
     """The member's own data is set aside, and etcd gets the new token."""
     world = held()
     world.order(seed(world))
@@ -387,7 +387,7 @@ def test_the_seed_starts_as_the_only_member_of_a_new_cluster() -> None:
     assert world.sandbox.place == "seed 2"
 
 
-def test_a_seed_is_restored_once() -> None:
+def test_repeated_or_late_reseed_commands_do_not_restore_the_snapshot_again() -> None:
     """Late orders of the same attempt, including a hold and a second seed, change nothing."""
     world = seeded()
     order = seed(world)
@@ -398,7 +398,7 @@ def test_a_seed_is_restored_once() -> None:
     assert len(world.sandbox.restored) == 1
 
 
-def test_a_seed_order_with_the_wrong_snapshot_hash_changes_no_data() -> None:
+def test_a_reseed_command_with_the_wrong_snapshot_hash_changes_no_data() -> None:
     world = held()
     world.order(seed(world, sha256="ff"))
     world.settle()
@@ -407,7 +407,7 @@ def test_a_seed_order_with_the_wrong_snapshot_hash_changes_no_data() -> None:
 
 
 @pytest.mark.parametrize("set_aside", [False, True])
-def test_a_seed_that_cannot_be_restored_is_undone(set_aside: bool) -> None:
+def test_the_original_data_is_put_back_if_the_snapshot_cannot_be_restored(set_aside: bool) -> None:
     """The seed is retried only in the next attempt."""
     world = held()
     order = seed(world)
@@ -430,7 +430,7 @@ def test_a_seed_that_cannot_be_restored_is_undone(set_aside: bool) -> None:
     assert world.report.standing is ExecutorState.SEEDED
 
 
-def test_a_failed_seed_is_undone_by_the_next_hold() -> None:
+def test_the_next_reseed_first_puts_back_the_data_that_a_failed_reseed_replaced() -> None:
     """etcd is stopped, the seed's data is set aside, and the member's own data is put back."""
     world = seeded()
     world.order(hold(generation=3))
@@ -444,7 +444,7 @@ def test_a_failed_seed_is_undone_by_the_next_hold() -> None:
     assert "--initial-cluster-token=demo/f/1" in world.of(StartEtcd)[0].arguments
 
 
-def test_a_failed_undo_is_retried_only_on_the_next_order() -> None:
+def test_a_failure_to_put_the_original_data_back_is_retried_only_on_the_next_command() -> None:
     world = seeded()
     world.order(hold(generation=3))
     for command in world.of(SignalEtcd):
@@ -459,7 +459,7 @@ def test_a_failed_undo_is_retried_only_on_the_next_order() -> None:
     assert world.report.standing is ExecutorState.HELD
 
 
-def test_only_the_last_two_failed_seeds_are_kept() -> None:
+def test_only_the_data_of_the_last_two_failed_reseeds_is_kept() -> None:
     world = seeded()
     for generation in (3, 4, 5):
         world.order(hold(generation=generation))
@@ -473,7 +473,7 @@ def test_only_the_last_two_failed_seeds_are_kept() -> None:
     assert [path for path in world.report.kept if "failed" in path] == failed
 
 
-def test_a_release_during_seeding_restarts_the_member_on_its_own_data() -> None:
+def test_cancelling_a_reseed_midway_restarts_the_member_on_its_original_data() -> None:
     """This happens when the old quorum returns."""
     world = held()
     world.order(seed(world))
@@ -483,7 +483,7 @@ def test_a_release_during_seeding_restarts_the_member_on_its_own_data() -> None:
     assert world.sandbox.place == world.sandbox.own
 
 
-def test_a_seed_restored_too_late_is_undone() -> None:
+def test_a_restore_that_finishes_after_the_reseed_was_cancelled_is_undone() -> None:
     """The release arrives when the restore can no longer be cancelled."""
     world = held()
     world.order(seed(world))
@@ -496,7 +496,7 @@ def test_a_seed_restored_too_late_is_undone() -> None:
     assert world.report.standing is ExecutorState.UNHELD
 
 
-def test_an_accepted_seed_is_not_undone_by_the_next_reseed() -> None:
+def test_a_completed_reseed_is_not_undone_by_the_next_reseed() -> None:
     """The seed's data is now the member's own, and the older data stays set aside."""
     world = seeded()
     world.sandbox.accept()
@@ -514,7 +514,7 @@ def test_an_accepted_seed_is_not_undone_by_the_next_reseed() -> None:
     assert world.sandbox.place == "seed 2"
 
 
-def test_a_seed_that_crashes_is_restarted_like_any_other() -> None:
+def test_a_reseeded_etcd_that_crashes_is_restarted_like_any_other() -> None:
     world = seeded()
     world.etcd_exits(1)
     world.settle()
@@ -553,7 +553,7 @@ def test_a_kill_ends_the_task_in_every_reseed_phase(phase: str) -> None:
 # Invariants, which are checked independently of the plans
 
 
-def test_starting_a_held_member_breaks_an_invariant() -> None:
+def test_starting_an_etcd_that_must_stay_stopped_breaks_an_invariant() -> None:
     world = held()
     start = StartEtcd(run=2, arguments=())
     with pytest.raises(InvariantBroken, match="while the member is held"):
@@ -623,7 +623,7 @@ def in_its_place() -> World:
 @pytest.mark.parametrize(
     ("before", "kept"), [(2, ("reseed/2/snapshot.db", "aside/etcd-1-2")), (3, ())]
 )
-def test_a_discard_deletes_only_the_files_of_earlier_generations(
+def test_a_discard_command_deletes_only_the_files_of_earlier_reseeds(
     before: int, kept: tuple[str, ...]
 ) -> None:
     world = in_its_place()
@@ -634,7 +634,7 @@ def test_a_discard_deletes_only_the_files_of_earlier_generations(
     assert {*world.sandbox.aside, *world.sandbox.snapshots} == set(kept)
 
 
-def test_data_set_aside_is_kept_until_the_seed_is_accepted() -> None:
+def test_the_original_data_is_kept_until_the_scheduler_accepts_the_new_cluster() -> None:
     """It is needed to undo the seed."""
     world = in_its_place()
     world.order(discard(9, in_force=1))
@@ -642,14 +642,14 @@ def test_data_set_aside_is_kept_until_the_seed_is_accepted() -> None:
     assert world.report.kept == ("reseed/2/snapshot.db", "aside/etcd-1-2")
 
 
-def test_a_held_member_discards_nothing() -> None:
+def test_no_saved_file_is_deleted_while_etcd_is_kept_stopped() -> None:
     world = held()
     world.order(discard(9, in_force=2))
     assert not world.of(RemoveKept)
     assert world.report.standing is ExecutorState.HELD
 
 
-def test_kept_files_are_deleted_to_make_room_for_a_growing_database() -> None:
+def test_files_left_by_a_reseed_are_deleted_to_make_room_for_a_growing_database() -> None:
     """The oldest file goes first, and only after the scheduler has accepted the seed."""
     world = held()
     limit = 4096 << 20

@@ -60,7 +60,7 @@ def fetched() -> World:
     return world
 
 
-def test_a_restoring_member_waits_for_an_order_without_starting_etcd() -> None:
+def test_a_restoring_member_waits_for_a_command_without_starting_etcd() -> None:
     world = waiting()
     world.pass_time(1000.0)
     world.settle()
@@ -86,7 +86,7 @@ def test_a_restoring_member_fetches_the_backup_restores_it_and_serves() -> None:
     assert world.started == [1, 2]
 
 
-def test_an_order_that_is_repeated_fetches_once() -> None:
+def test_a_repeated_fetch_command_downloads_the_backup_once() -> None:
     """The order is repeated both during and after the download."""
     world = waiting()
     world.order(fetch())
@@ -119,7 +119,7 @@ def test_fetching_another_backup_replaces_the_first() -> None:
     assert world.report.snapshot.sha256 == "c" * 64
 
 
-def test_a_failed_fetch_is_reported_and_retried_on_the_next_order() -> None:
+def test_a_failed_download_is_reported_and_retried_on_the_next_command() -> None:
     world = waiting()
     world.order(fetch())
     world.fail(world.of(FetchSnapshot)[0], "the backup ends after 7 of 20512 bytes")
@@ -131,7 +131,7 @@ def test_a_failed_fetch_is_reported_and_retried_on_the_next_order() -> None:
     assert (world.report.failed, world.report.snapshot is not None) == ("", True)
 
 
-def test_a_failed_restore_leaves_the_member_held() -> None:
+def test_a_failed_restore_leaves_etcd_stopped() -> None:
     """etcd must never start empty.  The scheduler kills the task instead."""
     world = fetched()
     world.order(seed(world))
@@ -144,7 +144,7 @@ def test_a_failed_restore_leaves_the_member_held() -> None:
     assert world.started == []
 
 
-def test_no_order_makes_a_restoring_member_start_empty() -> None:
+def test_no_command_makes_a_restoring_member_start_empty() -> None:
     """That includes a release, which is meant for members that have data."""
     for given in (release(), release(3), measure(), snapshot(), hold(3), seed(waiting())):
         world = waiting()
@@ -155,7 +155,7 @@ def test_no_order_makes_a_restoring_member_start_empty() -> None:
         assert world.started == []
 
 
-def test_a_member_with_data_restores_a_backup_only_when_held() -> None:
+def test_a_member_with_data_restores_a_backup_only_while_its_etcd_is_kept_stopped() -> None:
     """A release then puts the member's own data back."""
     world = World()
     world.serve()

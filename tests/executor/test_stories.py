@@ -138,7 +138,7 @@ def test_an_invalid_member_spec_fails_the_task_and_ends_the_executor() -> None:
     assert world.exit.status == 0
 
 
-def test_an_older_epoch_is_refused() -> None:
+def test_a_task_launched_by_a_superseded_scheduler_fails() -> None:
     """A replaced scheduler cannot launch a task once the executor knows its successor's epoch."""
     world = World(record=ExecutorRecord(epoch=4))
     world.boot()
@@ -575,7 +575,7 @@ def test_a_member_that_serves_outlives_its_agent() -> None:
     assert world.of(SignalEtcd) == []
 
 
-def test_an_agent_that_has_forgotten_the_executor_ends_etcd() -> None:
+def test_the_executor_stops_an_unresponsive_etcd_if_the_agent_keeps_rejecting_it() -> None:
     """etcd stops after the recovery timeout without serving, so a new task can take its data.
 
     The pause between attempts to subscribe never exceeds the agent's maximum.

@@ -101,7 +101,7 @@ def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_
 
 @pytest.mark.parametrize("admin_urls", [(), (ADMIN_URL,)])
 @pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
-def test_a_new_finder_ignores_another_framework_too(name, admin_urls):
+def test_the_first_lookup_ignores_a_scheduler_that_belongs_to_another_framework(name, admin_urls):
     site = Site(admin_urls)
     site.serve(OTHER_ID, 7)
     site.announce(OTHER_ID, 7, framework_name=name, framework_id="fw-2")
@@ -116,7 +116,7 @@ def test_admin_urls_work_without_the_master():
 
 
 @pytest.mark.parametrize(("wanted", "result"), [("etcd-c", ID), ("production", None)])
-def test_admin_urls_select_the_framework_only_if_no_name_does(wanted, result):
+def test_admin_urls_select_the_framework_only_if_no_name_is_configured(wanted, result):
     site = Site((ADMIN_URL,), wanted)
     site.listed["name"] = "custom"
     site.announce(ID, 1, 2, 3, framework_name="custom")
@@ -151,7 +151,7 @@ def test_a_scheduler_without_its_record_does_not_hide_the_cluster():
     assert site.finder.scheduler_failure == ""
 
 
-def test_a_rolled_back_record_does_not_bring_back_the_former_cluster():
+def test_the_finder_keeps_the_newer_cluster_if_the_scheduler_reports_an_older_one():
     site = Site()
     site.serve(OTHER_ID, 4)
     site.announce(OTHER_ID, 4, generation=2)
@@ -160,7 +160,7 @@ def test_a_rolled_back_record_does_not_bring_back_the_former_cluster():
     assert site.clusters_found() == [OTHER_ID]
 
 
-def test_a_new_finder_forgets_an_announcement_that_the_scheduler_doubts():
+def test_the_finder_drops_a_reported_cluster_id_once_the_scheduler_is_unsure_of_it():
     site = Site()
     site.announce(OTHER_ID, 7)
     assert site.clusters_found() == [None]
@@ -168,7 +168,7 @@ def test_a_new_finder_forgets_an_announcement_that_the_scheduler_doubts():
     assert site.clusters_found() == [ID]
 
 
-def test_without_the_scheduler_a_seed_is_followed_once_it_has_grown():
+def test_without_a_scheduler_a_reseeded_cluster_is_used_once_it_has_a_second_member():
     site = Site()
     assert site.clusters_found() == [ID]
     assert "connection refused" in site.finder.scheduler_failure
@@ -195,7 +195,9 @@ def test_a_newer_generation_is_preferred_to_a_former_cluster_that_serves():
 
 
 @pytest.mark.parametrize(("connected", "result"), [(True, OTHER_ID), (False, None)])
-def test_a_single_member_is_followed_when_the_scheduler_had_time_to_verify_it(connected, result):
+def test_a_new_one_member_cluster_is_used_once_the_scheduler_had_time_to_verify_it(
+    connected, result
+):
     site = Site()
     assert site.clusters_found() == [ID]
     site.stop(2, 3)

@@ -77,7 +77,7 @@ def test_a_loopback_client_url_is_never_used_as_an_endpoint(
 # Hints from the master
 
 
-def test_hints_are_running_tasks_and_the_scheduler() -> None:
+def test_the_addresses_to_try_are_those_of_the_running_tasks_and_the_scheduler() -> None:
     """Tasks that are not running, or belong to another cluster or framework, are ignored."""
     tasks = (
         task(1),
@@ -117,7 +117,7 @@ def test_an_inactive_framework_counts_only_while_no_active_one_has_members() -> 
 # Announcements from the scheduler
 
 
-def test_the_active_scheduler_announces_its_cluster() -> None:
+def test_the_cluster_id_and_client_urls_are_parsed_from_the_active_schedulers_stats() -> None:
     assert parse_announcement(stats(), "c") == Announcement(
         cluster_id=ID, client_urls=("http://10.0.0.1:31001",), why="nothing"
     )
@@ -136,7 +136,7 @@ def test_the_seeding_phases_are_states_of_the_cluster_chart() -> None:
 
 
 @pytest.mark.parametrize("role", ["standby", "suspended"])
-def test_a_standby_announces_nothing(role: str) -> None:
+def test_the_stats_of_a_standby_scheduler_are_ignored(role: str) -> None:
     """A standby's copy of the record may be stale."""
     assert parse_announcement(stats(role=role), "c") is None
 
@@ -182,7 +182,7 @@ def test_only_the_current_cluster_is_ever_chosen(
         assert counts not in ("", found) or found not in ids
 
 
-def test_a_reseeded_cluster_is_not_followed_before_it_is_announced() -> None:
+def test_a_reseeded_cluster_is_not_used_until_the_scheduler_reports_its_id() -> None:
     """Another cluster responds at the known endpoints, so the known cluster is outdated too."""
     answers = MemberResponses(lists=[listing(listed(1), cluster_id=OTHER_ID)])
     with pytest.raises(NotFound, match="has not announced") as caught:
@@ -201,7 +201,7 @@ def test_surviving_members_of_a_former_cluster_are_not_used() -> None:
     assert caught.value.outdated
 
 
-def test_a_lost_quorum_does_not_outdate_the_cluster() -> None:
+def test_losing_quorum_does_not_mark_the_known_cluster_as_replaced() -> None:
     """The members may regain their quorum at any moment."""
     with pytest.raises(NotFound, match="cannot read from any member: a: timeout") as caught:
         choose_cluster(MemberResponses(failures=["a: timeout"]), current_id=ID, last_found_id=ID)

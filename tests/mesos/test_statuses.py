@@ -16,7 +16,7 @@ from etcdmesos.mesos.tasks import (
 )
 
 
-def test_every_state_is_of_exactly_one_kind() -> None:
+def test_every_task_state_is_exactly_one_of_alive_maybe_running_dead_or_refused() -> None:
     """Alive, perhaps alive, dead, or never accepted: no state is two of them or none."""
     kinds = (ALIVE, MAY_RUN, DEAD, REFUSED)
     assert all(sum(state in kind for kind in kinds) == 1 for state in TaskState)
@@ -32,7 +32,9 @@ def test_each_state_is_dead_unreachable_or_neither(state: TaskState) -> None:
 
 
 @pytest.mark.parametrize("state", PRESUMED_GONE)
-def test_a_presumed_gone_task_is_dead_only_with_a_uuid_or_a_confirmation(state: TaskState) -> None:
+def test_a_task_reported_gone_is_dead_only_if_its_agent_said_so_or_it_is_confirmed(
+    state: TaskState,
+) -> None:
     """A uuid shows that the agent sent the status.  A silent member confirms it as well."""
     said = TaskStatus(task_id="t", state=state)
     assert said.terminal
@@ -41,7 +43,7 @@ def test_a_presumed_gone_task_is_dead_only_with_a_uuid_or_a_confirmation(state: 
     assert evolve(said, confirmed=True).dead
 
 
-def test_unknown_is_not_dead() -> None:
+def test_an_unknown_unreachable_or_lost_task_does_not_count_as_dead() -> None:
     """A task that a master cannot vouch for may still run (invariant 6)."""
     for state in (TaskState.UNKNOWN, TaskState.UNREACHABLE, TaskState.LOST):
         assert not TaskStatus(task_id="t", state=state).dead

@@ -98,7 +98,7 @@ def test_a_volume_needs_a_disk_of_its_type_in_addition_to_the_sandbox(
     assert [one.volume.amount for one in places if one.volume] == ([] if size is None else [size])
 
 
-def test_a_claim_is_read_from_labels_alone() -> None:
+def test_the_member_that_owns_a_reservation_is_identified_by_its_labels_alone() -> None:
     """Reservations of others have other labels, or none."""
     claim = Claim(framework_id="fw", cluster="c", member="etcd-1")
     mine = scalar("cpus", 1.0, role="etcd", reservation={"labels": claim.to_json()})

@@ -65,7 +65,7 @@ def test_an_untrusted_sts_or_a_missing_token_is_reported_in_one_line(tmp_path, p
     assert (result.returncode, aws.sts_calls) == (1, [])
 
 
-def test_the_scheduler_has_the_same_small_part_of_botocores_data():
+def test_the_scheduler_and_ctl_bundle_the_same_small_part_of_botocores_data():
     def sizes(name):
         with zipfile.ZipFile(executable(name)) as archive:
             files = archive.infolist()

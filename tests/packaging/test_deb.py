@@ -104,7 +104,7 @@ def on_an_empty_machine(installed):
     return run
 
 
-def test_a_new_installation_leads_to_init_and_uses_the_tcp_front(on_an_empty_machine):
+def test_a_new_installation_suggests_ctl_init_and_sets_the_proxy_to_tcp_mode(on_an_empty_machine):
     assert "etcd-mesos-ctl init /etc/etcd-mesos/" in on_an_empty_machine("""
         script postinst configure
         grep -qx ETCD_MESOS_FRONT=tcp /etc/default/etcd-mesos

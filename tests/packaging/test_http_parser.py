@@ -166,7 +166,7 @@ def test_an_early_end_is_an_error(so_far: bytes) -> None:
     assert parser.get_errno() == ParseErrno.UNEXPECTED_END
 
 
-def test_body_before_the_fault_is_not_lost() -> None:
+def test_body_bytes_before_a_malformed_chunk_are_still_returned() -> None:
     head, _, _ = STREAM.partition(b"17\r\n")
     parser = HttpParser()
     broken = head + b"2\r\nok\r\nzz\r\n"

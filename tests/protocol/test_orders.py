@@ -65,7 +65,7 @@ def test_an_unknown_field_is_refused(message: Order | Report, name: str, value: 
             decode(json.dumps(body).encode())
 
 
-def test_each_order_has_a_name() -> None:
+def test_each_executor_command_has_a_unique_type_name() -> None:
     assert command_type_name(Hold) == "hold"
     assert len(set(MESSAGE_TYPES.values())) == len(MESSAGE_TYPES)
 

@@ -139,7 +139,9 @@ def reaches():
 
 
 @pytest.mark.parametrize(("version", "users"), [(VERSIONS[0], False), (VERSIONS[1], True)])
-def test_checks_tell_the_failures_apart(tmp_path, reaches, version, users):
+def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
+    tmp_path, reaches, version, users
+):
     with etcd_cluster(version, 2, tmp_path, "--election-timeout=2000") as etcd:
         leader = etcd.leading()
         [follower] = set(etcd.members) - {leader}
@@ -162,7 +164,9 @@ def test_checks_tell_the_failures_apart(tmp_path, reaches, version, users):
         assert reaches(url, member_id, Condition.DOWN)[-1].reason == "connection refused"
 
 
-def test_a_full_member_serves_so_that_clients_can_delete_keys(tmp_path, reaches):
+def test_a_member_with_a_full_database_counts_as_serving_so_clients_can_delete_keys(
+    tmp_path, reaches
+):
     with etcd_cluster(VERSIONS[-1], 1, tmp_path, "--quota-backend-bytes=65536") as etcd:
         [member] = etcd.members
         put = {"key": KEY, "value": "eHh4" * 9000}

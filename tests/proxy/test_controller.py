@@ -66,7 +66,7 @@ def exited(run: int, status: int = 0) -> Event:
     return w.FrontExited(run=run, wait_status=status, said="bye")
 
 
-def test_nothing_is_started_before_there_is_a_cluster() -> None:
+def test_no_proxy_process_is_started_until_a_cluster_is_found() -> None:
     stage = Stage(FOLLOWS)
     assert stage.hear(TimerFired()) == (w.FindCluster(),)
     assert stage.hear(w.ClusterNotFound(why="no framework", outdated=False)) == ()
@@ -75,13 +75,13 @@ def test_nothing_is_started_before_there_is_a_cluster() -> None:
     assert stage.hear(TimerFired(), 0.5) == (w.FindCluster(),)
 
 
-def test_a_syncing_front_keeps_running_while_members_are_replaced_in_turn() -> None:
+def test_a_proxy_process_with_auto_sync_keeps_running_while_members_change_one_by_one() -> None:
     stage = serving(FOLLOWS)
     for numbers in ((2, 3), (2, 3, 4), (3, 4, 5), (4, 5, 6)):
         assert signals(stage.found(*numbers)) == []
 
 
-def test_a_syncing_front_is_restarted_if_all_members_change_at_once() -> None:
+def test_a_proxy_process_with_auto_sync_is_restarted_if_all_members_change_at_once() -> None:
     """None of the members that it could sync from is left."""
     assert signals(serving(FOLLOWS).found(4, 5, 6)) == [signal.SIGTERM]
 
@@ -130,7 +130,7 @@ def test_each_lookup_failure_is_logged_once_until_the_cluster_is_found(
     assert len(caplog.records) == 3
 
 
-def test_with_auth_a_syncing_front_is_restarted_when_members_change() -> None:
+def test_with_auth_enabled_a_member_change_restarts_even_an_auto_syncing_proxy_process() -> None:
     """The front is denied the member list.  Enabling authentication alone causes no restart."""
     stage, before, after = serving(FOLLOWS), cluster(1, 2, 3), cluster(2, 3, 4)
     assert signals(stage.hear(w.ClusterFound(cluster=evolve(before, has_users=True)))) == []
@@ -166,7 +166,7 @@ def test_the_gateway_replaces_the_v2_proxy_while_a_member_has_a_loopback_url() -
 
 
 @pytest.mark.parametrize("numbers", [(2, 3), (1, 2, 3, 4), (2, 3, 4)])
-def test_a_non_syncing_front_is_restarted_on_every_member_change(
+def test_a_proxy_process_without_auto_sync_is_restarted_on_every_member_change(
     numbers: tuple[int, ...],
 ) -> None:
     """A removal counts too.  The next front starts as soon as the address is free."""
@@ -179,13 +179,13 @@ def test_a_non_syncing_front_is_restarted_on_every_member_change(
 
 
 @pytest.mark.parametrize("front", [FOLLOWS, STAYS])
-def test_a_new_cluster_id_restarts_the_front(front: Front) -> None:
+def test_a_new_cluster_id_restarts_the_proxy_process(front: Front) -> None:
     """The endpoints may be the same, because a seed keeps its member's address."""
     stage = serving(front)
     assert signals(stage.found(1, 2, 3, cluster_id=OTHER_ID)) == [signal.SIGTERM]
 
 
-def test_an_outdated_cluster_stops_the_front_until_another_is_found() -> None:
+def test_the_proxy_process_of_a_replaced_cluster_is_stopped_until_the_new_one_is_found() -> None:
     stage = serving(FOLLOWS)
     gone = w.ClusterNotFound(why="another cluster answers", outdated=True)
     assert signals(stage.hear(gone)) == [signal.SIGTERM]
@@ -193,13 +193,13 @@ def test_an_outdated_cluster_stops_the_front_until_another_is_found() -> None:
     assert len(list(starts(stage.found(1, cluster_id=OTHER_ID)))) == 1
 
 
-def test_a_front_stays_while_its_cluster_cannot_be_found() -> None:
+def test_the_proxy_process_keeps_running_while_its_cluster_cannot_be_found() -> None:
     """The scheduler, the master or the quorum may be down only briefly."""
     stage = serving(STAYS)
     assert signals(stage.hear(w.ClusterNotFound(why="no quorum", outdated=False))) == []
 
 
-def test_a_crashing_front_is_restarted_with_capped_backoff() -> None:
+def test_a_crashing_proxy_process_is_restarted_with_capped_backoff() -> None:
     stage, pauses = serving(STAYS), []
     for run in range(1, 12):
         assert list(starts(stage.hear(exited(run, 1)))) == []
@@ -213,7 +213,7 @@ def test_a_crashing_front_is_restarted_with_capped_backoff() -> None:
     assert pauses[-1] == 15.0
 
 
-def test_a_front_that_crashes_after_a_long_run_is_restarted_at_once() -> None:
+def test_a_proxy_process_that_crashes_after_a_long_run_is_restarted_at_once() -> None:
     stage = serving(STAYS)
     stage.now += 100
     assert len(list(starts(stage.hear(exited(1, -9))))) == 1
@@ -227,7 +227,7 @@ def fail_check(stage: Stage) -> list[int]:
     return signals(stage.hear(w.FrontChecked(run=1, well=False)))
 
 
-def test_a_front_is_restarted_after_three_failed_checks_of_a_live_cluster() -> None:
+def test_the_proxy_process_is_restarted_after_three_failed_checks_if_the_cluster_is_up() -> None:
     """A single failure may be caused by an election."""
     stage, sent = serving(FOLLOWS), []
     for _ in range(3):
@@ -236,7 +236,7 @@ def test_a_front_is_restarted_after_three_failed_checks_of_a_live_cluster() -> N
     assert sent == [[], [], [signal.SIGTERM]]
 
 
-def test_restarts_of_a_failing_front_alternate_between_urls_and_addresses() -> None:
+def test_restarts_of_a_failing_proxy_process_alternate_urls_and_bare_addresses() -> None:
     """Only trying shows whether members accept TLS.  A proxy may get its certificate first."""
     stage, given = serving(FOLLOWS), []
     for _ in range(2):
@@ -252,7 +252,7 @@ def test_restarts_of_a_failing_front_alternate_between_urls_and_addresses() -> N
     ]
 
 
-def test_a_plaintext_front_is_restarted_once_a_member_requires_tls() -> None:
+def test_a_plaintext_proxy_process_is_restarted_once_a_member_requires_tls() -> None:
     """By the time one member requires TLS, all the others accept it."""
     stage = serving(FOLLOWS)
     stage.model = evolve(
@@ -267,7 +267,7 @@ def test_a_plaintext_front_is_restarted_once_a_member_requires_tls() -> None:
     assert signals(stage.hear(w.ClusterFound(cluster=found))) == []
 
 
-def test_checks_that_fail_during_a_cluster_outage_do_not_restart_the_front() -> None:
+def test_failed_checks_during_a_cluster_outage_do_not_restart_the_proxy_process() -> None:
     """After the outage, the front gets time to reconnect."""
     stage = serving(FOLLOWS)
     for _ in range(5):
@@ -283,7 +283,7 @@ def test_checks_that_fail_during_a_cluster_outage_do_not_restart_the_front() -> 
     assert fail_check(stage) == []
 
 
-def test_a_stop_signal_is_forwarded_and_the_proxy_waits_for_the_front() -> None:
+def test_the_proxy_forwards_a_stop_signal_to_its_child_process_and_waits_for_it() -> None:
     """A front that ignores it is killed."""
     stage = serving(FOLLOWS)
     assert signals(stage.hear(w.StopAsked(signal=signal.SIGINT))) == [signal.SIGINT]
@@ -293,14 +293,14 @@ def test_a_stop_signal_is_forwarded_and_the_proxy_waits_for_the_front() -> None:
     assert stage.hear(exited(1, -9)) == (Exit(status=0),)
 
 
-def test_without_a_front_the_proxy_exits_at_once() -> None:
+def test_without_a_child_process_the_proxy_exits_at_once_on_sigterm() -> None:
     """It does not wait for a lookup that is in progress."""
     stage = Stage(FOLLOWS)
     stage.hear(TimerFired())
     assert stage.hear(w.StopAsked(signal=signal.SIGTERM)) == (Exit(status=0),)
 
 
-def test_a_late_check_result_of_an_earlier_front_is_ignored() -> None:
+def test_a_late_health_check_result_for_an_earlier_proxy_process_is_ignored() -> None:
     stage = serving(STAYS)
     stage.hear(TimerFired(), 2.0)
     stage.found(4)

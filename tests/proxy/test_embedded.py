@@ -70,7 +70,7 @@ def test_custom_adapters_find_and_check_the_members(etcd):
     assert checked == {url_of(etcd)}
 
 
-def test_a_failed_start_closes_the_front():
+def test_a_proxy_that_fails_to_start_releases_its_resources():
     def locator(post, default):
         raise LookupError("no registry")
 

@@ -97,7 +97,7 @@ def explored(controller):
     return explore(controller, lambda *_: w.Model(settings=SETTINGS), environment=Host, seconds=2)
 
 
-def test_one_front_runs_and_follows_the_cluster():
+def test_one_proxy_process_runs_and_tracks_the_cluster_in_every_interleaving():
     result = explored(CONTROLLER)
     assert result, str(result)
     assert result.unreached == ("forwarding",)
@@ -130,7 +130,7 @@ class TcpHost(Host):
         return self.routes.accept == endpoints_of(CLUSTERS[self.reseeds])
 
 
-def test_the_tcp_front_follows_the_cluster():
+def test_the_tcp_proxy_tracks_the_cluster_in_every_interleaving():
     settings = evolve(SETTINGS, front=evolve(FRONT, kind=w.FrontKind.TCP))
     model = w.Model(settings=settings)
     result = explore(CONTROLLER, lambda *_: model, environment=TcpHost, seconds=1)
@@ -149,5 +149,5 @@ def start_two(context):
         ({"kill_front": lambda context: context}, "does not settle: still stopping"),
     ],
 )
-def test_a_planted_bug_is_found(planted, said):
+def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_proxy(planted, said):
     assert said in str(explored(CONTROLLER.variant(**planted)).counterexample)

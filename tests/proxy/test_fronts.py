@@ -100,7 +100,7 @@ def etcdctl(
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("kind", ETCD_FRONTS)
-def test_each_front_serves_and_exits_on_sigterm(
+def test_each_kind_of_etcd_proxy_serves_clients_and_exits_on_sigterm(
     tmp_path: Path, make_front: MakeFront, version: str, kind: FrontKind
 ) -> None:
     """The v3 fronts also accept values above etcd's default size limit."""
@@ -125,7 +125,7 @@ def test_each_front_serves_and_exits_on_sigterm(
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("kind", [FrontKind.GRPC_PROXY, FrontKind.GATEWAY])
-def test_a_front_stays_healthy_when_authentication_is_enabled(
+def test_an_etcd_proxy_stays_healthy_when_authentication_is_enabled(
     tmp_path: Path, make_front: MakeFront, version: str, kind: FrontKind
 ) -> None:
     """The anonymous check is denied, but authenticated clients are served."""
@@ -140,7 +140,7 @@ def test_a_front_stays_healthy_when_authentication_is_enabled(
 
 
 @pytest.mark.parametrize("users", [False, True])
-def test_a_front_with_a_certificate_reaches_plaintext_members_only_by_url(
+def test_grpc_proxy_with_a_certificate_needs_full_urls_to_reach_members_without_tls(
     tmp_path: Path, make_front: MakeFront, users: bool
 ) -> None:
     """Given bare addresses, it tries TLS and fails its check."""
@@ -190,7 +190,7 @@ def _is_well(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_front_stays_healthy_while_etcd_is_out_of_space(
+def test_an_etcd_proxy_stays_healthy_while_etcd_is_out_of_space(
     tmp_path: Path, make_front: MakeFront, version: str
 ) -> None:
     """Under NOSPACE a member reports itself unhealthy, also through a front.
@@ -222,14 +222,16 @@ def test_a_restarted_v2_proxy_forgets_its_former_members(
             assert {type(posted.next(Event)) for _ in range(2)} == {CommandDone, FrontExited}
 
 
-def test_only_the_newer_grpc_proxy_syncs_members(make_front: MakeFront) -> None:
+def test_grpc_proxy_syncs_its_member_list_in_etcd_3_5_but_not_in_3_4(make_front: MakeFront) -> None:
     """Debian's 3.4.23 knows no automatic sync, 3.5.30 does."""
     follows = {v: make_front(v, FrontKind.GRPC_PROXY)[0].syncs_members for v in VERSIONS}
     assert follows == {VERSIONS[0]: False, VERSIONS[1]: True}
     assert not make_front(VERSIONS[-1], FrontKind.GATEWAY)[0].syncs_members
 
 
-def test_a_syncing_front_sends_nothing_to_a_learner(tmp_path: Path, make_front: MakeFront) -> None:
+def test_grpc_proxy_with_auto_sync_sends_nothing_to_a_learner(
+    tmp_path: Path, make_front: MakeFront
+) -> None:
     """etcd's sync skips learners, which refuse nearly all requests, and adds new voters."""
     version = VERSIONS[-1]
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
@@ -349,7 +351,7 @@ def _answers_serializable(version: str, front: Front) -> bool:
     return etcdctl(version, front.listen, "get", key, "--consistency=s", seconds=2)
 
 
-def test_a_front_that_cannot_start_fails_only_the_command(tmp_path: Path) -> None:
+def test_a_proxy_process_that_cannot_start_is_reported_as_a_failed_command(tmp_path: Path) -> None:
     posted = Posted()
     process = FrontProcess(
         posted, folder=tmp_path, binary=str(tmp_path / "etcd"), address="127.0.0.1:1"
@@ -365,7 +367,7 @@ def test_a_front_that_cannot_start_fails_only_the_command(tmp_path: Path) -> Non
     assert "closing" in posted.next(CommandFailed).reason
 
 
-def test_a_front_starts_even_if_its_folder_was_deleted(tmp_path: Path) -> None:
+def test_a_proxy_process_starts_even_if_its_folder_was_deleted(tmp_path: Path) -> None:
     """Hosts delete entries of /tmp that are unused for days, such as a front's empty folder."""
     posted, folder = Posted(), tmp_path / "front"
     folder.mkdir()

@@ -118,14 +118,14 @@ def other_ca(folder, seconds=100 * DAY):
 
 
 @pytest.mark.parametrize("front", ["tcp", "grpc-proxy"])
-def test_both_kinds_of_front_report_their_health(machine, front):
+def test_the_health_endpoint_works_with_the_tcp_proxy_and_with_etcds_own_proxy(machine, front):
     config = evolve(machine.config, front=front, etcd_bin=str(binary("3.5.30")))
     with leaves_no_trace(), Proxy(config):
         until(lambda: machine.get("/health") == (200, "the proxy is serving\n"))
         assert "a proxy of this cluster is running" in machine.check()["ports"]
 
 
-def test_only_init_configures_a_port_and_a_busy_one_does_not_stop_the_proxy(machine, caplog):
+def test_the_metrics_port_is_off_by_default_and_a_busy_one_does_not_stop_the_proxy(machine, caplog):
     assert machine.from_init.metrics_address == ("0.0.0.0", 9379)
     assert ProxyConfig(master="m:5050").metrics_address is None
     with socket.create_server(machine.config.metrics_address):
@@ -135,7 +135,7 @@ def test_only_init_configures_a_port_and_a_busy_one_does_not_stop_the_proxy(mach
     assert "running without metrics" in caplog.text
 
 
-def test_the_metrics_port_opens_when_its_name_appears(machine, monkeypatch, caplog):
+def test_the_metrics_port_opens_once_its_host_name_resolves(machine, monkeypatch, caplog):
     resolve = socket.getaddrinfo
     hosts = {"127.0.0.1"}
 
@@ -152,7 +152,7 @@ def test_the_metrics_port_opens_when_its_name_appears(machine, monkeypatch, capl
         until(lambda: machine.get("/health")[0] == 200, ignoring=(EtcdMesosError,))
 
 
-def test_an_etcd_front_survives_sighup_and_cannot_notify_systemd(machine):
+def test_the_grpc_proxy_child_process_survives_sighup_and_cannot_notify_systemd(machine):
     with Service(
         "etcd-mesos-proxy",
         "-config=proxy.yaml",
@@ -181,7 +181,7 @@ def test_a_broken_tls_file_for_mesos_is_logged_once_and_the_last_one_is_used(mac
     assert other_ca(".").certificates == identity().authorities
 
 
-def test_the_log_warns_before_the_expiry(machine, caplog):
+def test_the_proxy_logs_a_warning_before_its_certificate_expires(machine, caplog):
     machine.issue(600)  # less than a tenth of its lifetime, because it is backdated
     proxy = Proxy(machine.config)
     assert not caplog.text  # the program has not set up its log yet
@@ -214,7 +214,9 @@ DAMAGE = {
 
 
 @pytest.mark.parametrize("name", DAMAGE)
-def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine, caplog, name):
+def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
+    machine, caplog, name
+):
     damage, message, usable = DAMAGE[name]
     caplog.set_level("INFO")
 
@@ -244,7 +246,9 @@ def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine,
     assert "quorum" not in logged("INFO")
 
 
-def test_check_tests_each_step_to_a_member(machine, monkeypatch):
+def test_the_check_command_tests_access_to_the_master_the_scheduler_and_the_members(
+    machine, monkeypatch
+):
     until(lambda: len(checks_with("ok", machine.check())) == 7, "all checks pass")
     for flag in (f"-master=127.0.0.1:{free_port()}", "-framework-name=other"):
         lines = machine.check(flag)

@@ -19,7 +19,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.real
 
 
-def test_the_report_arrives_with_an_expired_certificate_and_follows_a_renewal(tmp_path):
+def test_a_proxy_reports_its_expired_certificate_and_the_renewal_to_the_scheduler(tmp_path):
     """The admin port uses TLS, as after `init`.  No Mesos master is needed."""
     now = int(time.time())
     ca = Ca("ca")

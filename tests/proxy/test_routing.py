@@ -146,7 +146,7 @@ def test_a_slow_cluster_is_still_used():
 
 
 @pytest.mark.parametrize("reason", ["not_serving", "leaving"])
-def test_the_scheduler_steers_new_clients_but_cannot_lock_them_out(reason):
+def test_new_clients_avoid_members_that_the_scheduler_flags_unless_it_flags_them_all(reason):
     world = World()
     world.advise(**{reason: ids(1)})
     world.run(30)
@@ -186,7 +186,7 @@ def test_clients_leave_a_cluster_that_is_being_replaced_and_wait_for_the_next():
 
 
 @pytest.mark.parametrize("kind", [kind for kind in w.FrontKind if kind is not w.FrontKind.TCP])
-def test_an_etcd_front_restarts_once_without_a_member_that_has_no_leader(kind):
+def test_etcds_own_proxy_is_restarted_once_to_exclude_a_member_that_has_no_leader(kind):
     world = World(kind)
     world.set(Condition.NO_LEADER, 1, 2, 3)
     world.run(60)
@@ -216,7 +216,9 @@ def test_an_etcd_front_restarts_once_without_a_member_that_has_no_leader(kind):
         (w.FrontKind.GRPC_PROXY, Condition.DOWN, {1, 2, 3}),
     ],
 )
-def test_an_etcd_front_restarts_only_for_a_lasting_failure_that_it_overlooks(kind, failure, used):
+def test_etcds_own_proxy_is_restarted_only_for_a_lasting_member_failure_that_it_misses(
+    kind, failure, used
+):
     world = World(kind)
     world.set(failure, 1)
     world.run(4)
@@ -252,7 +254,7 @@ def test_a_slow_member_is_drained_and_then_loses_the_clients_that_cannot_move():
 
 
 @pytest.mark.parametrize("kind", [w.FrontKind.GATEWAY, w.FrontKind.GRPC_PROXY])
-def test_an_etcd_front_restarts_once_without_a_slow_member(kind):
+def test_etcds_own_proxy_is_restarted_once_to_exclude_a_slow_member(kind):
     world = World(kind)
     world.advise(draining=ids(2), slow=ids(2))
     world.run(30)

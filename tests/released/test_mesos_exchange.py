@@ -7,7 +7,7 @@ from tests.adapters.etcd.peers import answering, peer
 pytestmark = pytest.mark.filterwarnings("ignore:etcdmesos.adapters:DeprecationWarning")
 
 
-def test_an_exchange_returns_an_answer_or_raises_answer_lost_or_not_sent():
+def test_the_old_exchange_class_still_returns_responses_and_raises_its_old_errors():
     from etcdmesos.adapters.mesos.http import AnswerLost, Exchange, MasterAddress, NotSent, Request
 
     def run(url, sink=None, most=100):

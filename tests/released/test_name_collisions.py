@@ -36,7 +36,7 @@ def test_a_model_can_define_its_own_field_named_command_queue(slots):
     assert resumed.model.command_queue == ("job",)
 
 
-def test_other_models_have_the_command_queue_of_the_library():
+def test_a_model_without_its_own_command_queue_field_gets_the_librarys_queue():
     step = KNOCKING.step(bell.Bell(phase="quiet", command_queue=()), bell.Pressed(), 0.0)
     assert [entry.command for entry in step.model.command_queue] == [Knock(1), Knock(2)]
 
@@ -55,7 +55,7 @@ def press(world):
         pytest.param(True, "quiet", id="not a method"),
     ],
 )
-def test_recover_is_called_only_if_it_can_be_the_hook(member, state):
+def test_a_subclass_member_named_recover_is_called_only_if_it_fits_the_recovery_hook(member, state):
     class World(faulty_world(bell.controller, bell.start)):
         recover = member
 

@@ -48,7 +48,7 @@ def test_every_retired_enum_member_warns_and_keeps_its_value(place, name):
 
 
 @pytest.mark.parametrize("chart", CHART_FUNCTIONS)
-def test_a_variant_accepts_the_old_name_of_every_condition_and_action(chart):
+def test_conditions_and_actions_can_still_be_overridden_by_their_old_names(chart):
     controller = old(f"etcdmesos.{chart}.controller", "Controller")()
     current = {*controller.chart.conditions, *controller.chart.actions}
     for name, new in CHART_FUNCTIONS[chart].items():
@@ -59,7 +59,7 @@ def test_a_variant_accepts_the_old_name_of_every_condition_and_action(chart):
         controller.variant(**renamed)
 
 
-def test_a_variant_runs_the_function_that_was_given_by_its_old_name():
+def test_an_action_that_is_overridden_by_its_old_name_is_really_replaced():
     with pytest.warns(DeprecationWarning, match="keep_links was renamed to plan_connections"):
         idle = Controller().variant(keep_links=lambda context: context)
     model = idle.start(make.settings())

@@ -16,7 +16,7 @@ from tests.support import pages
 PAGE = Path(__file__).parent / "statemachine-87afa97.md"
 
 
-def test_the_documented_controller_of_87afa97_still_runs(tmp_path, monkeypatch):
+def test_the_example_controller_from_an_earlier_releases_manual_still_runs(tmp_path, monkeypatch):
     """The page's code runs unchanged, including its assertions."""
     blocks = re.findall(r"^```(\w+)\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     monkeypatch.chdir(tmp_path)
@@ -29,7 +29,7 @@ def test_the_documented_controller_of_87afa97_still_runs(tmp_path, monkeypatch):
     assert "step" in scope
 
 
-def test_the_examples_of_31c2569_pass_their_own_tests(tmp_path, monkeypatch):
+def test_the_examples_of_an_earlier_release_pass_their_own_tests(tmp_path, monkeypatch):
     chart, code, *rest = pages.blocks(PAGE.with_name("statemachine-31c2569.md"))
     monkeypatch.chdir(tmp_path)
     Path("failover.yaml").write_text(chart)
@@ -42,7 +42,7 @@ def test_the_examples_of_31c2569_pass_their_own_tests(tmp_path, monkeypatch):
     scope["test_the_wrong_one_is_noticed"]()
 
 
-def test_a_rule_of_31c2569_completes_a_command_itself():
+def test_a_test_written_for_an_earlier_release_can_still_complete_a_command_by_hand():
     world = faulty_world(bell.controller, bell.start)()
     world.hear(bell.Pressed())
     world.end_in(CommandDone(command=bell.Ring()), world.forget(bell.Ring()))
@@ -78,7 +78,7 @@ RECORD = Saved(
 )
 
 
-def test_a_record_file_of_31c2569_is_read_and_written_unchanged(tmp_path):
+def test_a_record_file_of_an_earlier_release_is_read_and_written_unchanged(tmp_path):
     written = PAGE.with_name("record-31c2569.json").read_text()
     (path := tmp_path / "record.json").write_text(written)
     store = RecordFile(path, Servers, [Assign])

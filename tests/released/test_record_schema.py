@@ -14,7 +14,7 @@ pytestmark = pytest.mark.requires.with_args(released_executables)
 LOAD = "import sys; from etcdmesos.cluster.record import decode; decode(sys.stdin.buffer.read())"
 
 
-def test_the_released_codec_asks_for_a_newer_version():
+def test_an_earlier_release_rejects_a_schema_5_record_as_too_new():
     record = decode((Path(__file__).parents[1] / "data/records/schema-4.json").read_bytes())
     sources = released_executables().parent
     result = subprocess.run(

@@ -51,7 +51,7 @@ def test_a_restore_to_each_moment_has_the_keys_that_the_client_read_then(
         ]
 
 
-def test_shows_three_timelines_with_one_window_each(repository):
+def test_backups_of_an_earlier_release_show_one_restorable_range_per_cluster_generation(repository):
     view = RepositoryView(repository.catalogue(), repository.log)
     shown = {
         (window.first, window.last): timeline.ending

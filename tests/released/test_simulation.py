@@ -41,6 +41,6 @@ assert settled
 """
 
 
-def test_a_program_made_for_4a3379c_runs() -> None:
+def test_a_simulation_program_written_for_an_earlier_release_still_runs() -> None:
     """This needs a new process, because faults and oracles are registered globally."""
     subprocess.run([sys.executable, "-W", "ignore", "-c", PROGRAM], timeout=300, check=True)

@@ -15,7 +15,9 @@ from tests.simulation.scenarios.quorum_risks import phase
 @pytest.mark.parametrize(
     "accident", [*data_losses.ALL, *simple_failures.ALL], ids=lambda one: one.__name__
 )
-def test_the_cluster_recovers(accident: Callable[[], World]) -> None:
+def test_the_cluster_becomes_healthy_again_after_each_failure_scenario(
+    accident: Callable[[], World],
+) -> None:
     world = accident()
     settle(world, 300.0)
     assert phase(world) == "healthy"

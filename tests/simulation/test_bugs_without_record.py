@@ -69,7 +69,9 @@ BUGS = (
 
 
 @pytest.mark.parametrize(("story", "name"), BUGS)
-def test_a_planted_bug_is_found(story: Story, name: str) -> None:
+def test_a_deliberate_bug_in_handling_a_lost_record_is_caught_by_the_expected_oracle(
+    story: Story, name: str
+) -> None:
     bug = registered()[name]
     world = serving(bug.cores())
     with pytest.raises(Violation) as broken:
@@ -78,7 +80,7 @@ def test_a_planted_bug_is_found(story: Story, name: str) -> None:
 
 
 @pytest.mark.parametrize("story", [story for story, _ in BUGS])
-def test_the_same_scenarios_end_healthy_without_a_planted_bug(story: Story) -> None:
+def test_the_lost_record_scenarios_end_healthy_without_a_deliberate_bug(story: Story) -> None:
     world = serving()
     story(world)
     settle(world, 300.0)

@@ -72,14 +72,14 @@ def test_a_backup_is_taken_from_an_intact_member() -> None:
     assert world.storage.intact_backups()[-1].member not in kept(world)
 
 
-def test_a_corrupt_survivor_becomes_the_seed_only_when_the_operator_names_it() -> None:
+def test_a_reseed_uses_a_corrupt_survivor_only_when_the_operator_names_it() -> None:
     world = scenarios.only_the_corrupt_member_survives(backup_interval=1800.0)
     assert saved_record(world).generation == 1
     settle(world, 300.0)
     assert len(with_wrong_values(world)) == 3
 
 
-def test_a_wrong_value_survives_a_restart() -> None:
+def test_a_corrupted_value_is_still_corrupt_after_etcd_restarts() -> None:
     world = cluster_with_comparisons(None, compare_interval=0.0)
     process = etcd_of(world, DAMAGED)
     damage(process)
@@ -95,7 +95,7 @@ def test_no_member_is_added_until_the_operator_has_ended_a_disagreement() -> Non
     assert not with_wrong_values(world)
 
 
-def test_without_comparisons_a_new_member_gets_the_wrong_value_of_the_leader() -> None:
+def test_without_hash_comparisons_a_new_member_inherits_the_leaders_corruption() -> None:
     world = scenarios.a_follower_dies_beside_a_damaged_leader(compare_interval=0.0)
     assert len(with_wrong_values(world)) == 2
 
@@ -128,7 +128,7 @@ def test_no_intact_member_leaves_while_the_alarm_names_another() -> None:
     assert [member.name for member in saved_record(world).members] == ["etcd-2", "etcd-3", "etcd-4"]
 
 
-def test_the_headline_stays_down_when_quorum_is_lost_during_an_alarm() -> None:
+def test_status_keeps_reporting_an_outage_when_quorum_is_lost_during_an_alarm() -> None:
     world = cluster_with_comparisons(None)
     etcd_of(world, "etcd-1").server.raise_alarm(CORRUPT, 0)
     run_until(world, lambda: not reported_writable(world))

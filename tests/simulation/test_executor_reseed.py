@@ -83,7 +83,9 @@ def hold(one: Survivor, generation: int = 2) -> Hold:
 
 @pytest.mark.parametrize("live", [True, False])
 @pytest.mark.parametrize("seed", range(3))
-def test_a_survivor_becomes_a_seed_and_an_undo_restores_its_data(seed: int, live: bool) -> None:
+def test_a_survivor_starts_a_new_cluster_and_undoing_that_restores_its_data(
+    seed: int, live: bool
+) -> None:
     """The snapshot comes from the running etcd if `live` is true, and otherwise from a copy."""
     one = Survivor(seed)
     if live:

@@ -30,7 +30,7 @@ def _forget_new_oracles(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("kinds", [(), (Fact,)])
-def test_an_oracle_for_all_facts_fails_a_run(kinds: tuple[type[Fact], ...]) -> None:
+def test_an_oracle_that_rejects_every_event_fails_the_run(kinds: tuple[type[Fact], ...]) -> None:
     @oracle(Invariant.STRAYS, *kinds)
     def always_objects(_books: Any, _fact: Fact) -> Generator[str]:
         yield "wrong"
@@ -39,7 +39,9 @@ def test_an_oracle_for_all_facts_fails_a_run(kinds: tuple[type[Fact], ...]) -> N
 
 
 @pytest.mark.parametrize("kinds", [(Alarm,), (Alarm, FireAlarm)])
-def test_an_oracle_receives_each_subclass_once(kinds: tuple[type[Fact], ...]) -> None:
+def test_an_oracle_receives_each_event_of_its_class_or_a_subclass_exactly_once(
+    kinds: tuple[type[Fact], ...],
+) -> None:
     received: list[Fact] = []
     oracle(Invariant.STRAYS, *kinds)(lambda _, fact: received.append(fact))
     world = World(Options())
@@ -48,7 +50,7 @@ def test_an_oracle_receives_each_subclass_once(kinds: tuple[type[Fact], ...]) ->
     assert received == [Alarm(), FireAlarm()]
 
 
-def test_an_oracle_keeps_judging_when_the_record_is_lost() -> None:
+def test_an_oracle_still_receives_events_after_the_schedulers_record_is_lost() -> None:
     received: list[Fact] = []
     oracle(Invariant.STRAYS, Alarm)(lambda _, fact: received.append(fact))
     world = World(Options())
@@ -73,7 +75,9 @@ def returning(verdict: Any) -> Generator[str, None, Any]:
         (lambda: returning("it burns"), "it burns"),
     ],
 )
-def test_a_returned_complaint_is_a_violation(verdict: Any, detail: str) -> None:
+def test_a_message_returned_by_an_oracle_is_raised_as_a_violation(
+    verdict: Any, detail: str
+) -> None:
     oracle(Invariant.STRAYS)(lambda *_: verdict())
     with pytest.raises(Violation) as raised:
         World(Options()).see(Alarm())
@@ -81,7 +85,7 @@ def test_a_returned_complaint_is_a_violation(verdict: Any, detail: str) -> None:
 
 
 @pytest.mark.parametrize("verdict", [None, True, "", []])
-def test_an_oracle_without_a_complaint_passes(verdict: Any) -> None:
+def test_an_oracle_that_returns_no_message_passes_and_counts_as_run(verdict: Any) -> None:
     oracle(Invariant.STRAYS)(lambda *_: verdict)
     world = World(Options())
     assert "<lambda>" in world.oracles_not_run

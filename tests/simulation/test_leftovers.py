@@ -24,7 +24,9 @@ WORLDS = {
 
 @pytest.mark.parametrize("options", WORLDS.values(), ids=WORLDS)
 @pytest.mark.parametrize("story", [a_partition_heals, the_power_returns])
-def test_lost_writes_are_kept(story: Callable[..., World], options: dict[str, Any]) -> None:
+def test_writes_that_the_new_cluster_lacks_are_kept_in_former_members_data(
+    story: Callable[..., World], options: dict[str, Any]
+) -> None:
     """Each acknowledged write that the cluster lacks is in a measured copy."""
     world = story(**options)
     settle(world, 300.0)

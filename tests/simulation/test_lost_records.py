@@ -88,7 +88,7 @@ def test_no_empty_cluster_starts_beside_the_volumes() -> None:
     assert_restarted_with_every_write(the_operator_waits_for_advice())
 
 
-def test_a_scheduler_without_the_flag_finishes_the_rebuild() -> None:
+def test_a_scheduler_without_the_rebuild_flag_finishes_a_rebuild_in_progress() -> None:
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -120,7 +120,7 @@ def test_a_task_that_a_restart_has_replaced_is_not_awaited() -> None:
     assert_restarted_with_every_write(world)
 
 
-def test_the_proven_policy_waits_for_every_copy() -> None:
+def test_a_rebuild_under_the_proven_reseed_policy_waits_for_every_members_data() -> None:
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
@@ -162,7 +162,7 @@ def test_a_rebuild_waits_for_the_reseed_timeout_stored_in_the_backups() -> None:
     assert saved_record(world).members
 
 
-def test_a_rebuild_keeps_the_protections_that_it_started_with() -> None:
+def test_a_rebuild_keeps_its_strict_reseed_policy_if_the_next_scheduler_relaxes_it() -> None:
     world = cluster_on_volumes(reseed_policy=ReseedPolicy.PROVEN)
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -173,7 +173,7 @@ def test_a_rebuild_keeps_the_protections_that_it_started_with() -> None:
     assert saved_record(world).protections.proven_reseed
 
 
-def test_an_acknowledgement_keeps_the_protections_of_an_unread_target() -> None:
+def test_waiving_safety_settings_does_not_waive_those_in_backups_that_were_not_yet_read() -> None:
     world = cluster_on_volumes(backup_interval=1800.0, auto_reseed=False)
     hosts = member_hosts(world)
     world.storage.bare = True
@@ -243,7 +243,7 @@ def test_rebuilding_an_outdated_record_destroys_a_removed_members_volume() -> No
     assert not any("/volumes/" in path for path in world.hosts[removed].disk.paths)
 
 
-def test_a_volume_that_turns_up_after_the_rebuild_is_read() -> None:
+def test_a_volume_that_appears_after_the_record_is_rebuilt_has_its_revision_read() -> None:
     world = cluster_on_volumes()
     former = reseed_without_two(world)
     world.mesos.kill_master()
@@ -258,7 +258,7 @@ def test_a_volume_that_turns_up_after_the_rebuild_is_read() -> None:
     )
 
 
-def test_a_record_from_the_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
+def test_rolling_the_record_back_to_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     machines = member_hosts(world)
@@ -271,7 +271,7 @@ def test_a_record_from_the_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
     assert_restarted_with_every_write(world)
 
 
-def test_a_record_from_the_bootstrap_keeps_the_sandboxes_of_killed_executors() -> None:
+def test_rolling_the_record_back_to_bootstrap_keeps_the_sandboxes_of_killed_executors() -> None:
     world = cluster_on_volumes(volume_size=0.0)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.mesos.kill_master()  # so that the failures are reported after the rollback
@@ -283,7 +283,7 @@ def test_a_record_from_the_bootstrap_keeps_the_sandboxes_of_killed_executors() -
     assert_restarted_with_every_write(world)
 
 
-def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
+def test_rolling_the_record_back_to_bootstrap_destroys_no_volume() -> None:
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.inject(RecordRolledBack(pick=launched, seconds=0.0))
@@ -293,7 +293,9 @@ def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_size: float) -> None:
+def test_rolling_the_record_back_to_bootstrap_keeps_members_that_were_restarted(
+    volume_size: float,
+) -> None:
     """Mesos reports their first tasks as unknown, just as if they had never been launched."""
     world = cluster_on_volumes(volume_size=volume_size)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
@@ -342,7 +344,7 @@ def roll_back_to(world: World, step: bytes) -> None:
         pytest.param(0.0, b"launching", False, True, id="completed task"),
     ],
 )
-def test_a_record_from_the_bootstrap_keeps_data_whose_tasks_are_forgotten(
+def test_rolling_the_record_back_to_bootstrap_keeps_data_of_tasks_that_mesos_forgot(
     volume_size: float, step: bytes, new_master: bool, reboot: bool
 ) -> None:
     """Each case is named after the only evidence that the members were launched."""

@@ -358,11 +358,11 @@ def _bug_parameters() -> Iterator[Any]:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("bug", list(_bug_parameters()))
-def test_a_planted_bug_is_found(bug: PlantedBug) -> None:
+def test_each_deliberate_bug_is_caught_by_an_expected_oracle(bug: PlantedBug) -> None:
     where, oracle, violation = find_bug(bug)
     assert oracle in bug.oracles, f"{where}: {violation}"
 
 
-def test_without_a_bug_the_same_seeds_find_nothing() -> None:
+def test_random_seeds_that_expose_deliberate_bugs_pass_on_the_correct_code() -> None:
     for seed in sorted(set(WHERE_FOUND.values()))[:5]:
         assert schedule.run(without_comparisons(seed)).violation == ""

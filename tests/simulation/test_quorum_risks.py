@@ -22,14 +22,14 @@ from tests.simulation.scenarios.quorum_risks import (
 )
 
 
-def test_the_survivor_with_the_most_writes_becomes_the_seed() -> None:
+def test_a_reseed_uses_the_survivor_with_the_most_writes() -> None:
     world = one_survivor_lags()
     settle(world)
     assert [one.member for one in saved_record(world).reseeds] == [AHEAD]
     assert phase(world) == "healthy"
 
 
-def test_a_reseed_is_unproven_if_a_pending_removal_may_leave_others_a_quorum() -> None:
+def test_a_reseed_is_not_proven_safe_if_a_pending_removal_may_give_other_members_quorum() -> None:
     """The scheduler waits until Mesos marks the others unreachable, and reports that they may
     serve."""
     world = a_removal_is_in_progress()

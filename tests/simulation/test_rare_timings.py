@@ -49,7 +49,7 @@ def test_the_cluster_ends_healthy_with_the_expected_generation_and_size(
     assert (saved_record(world).generation, len(saved_record(world).members)) == HEALED[story]
 
 
-def test_a_survivor_with_a_full_disk_becomes_the_seed_once_it_has_space() -> None:
+def test_a_reseed_from_a_survivor_with_a_full_disk_completes_once_space_is_freed() -> None:
     world = rare_timings.a_seed_finds_no_room()
     settle(world)
     assert [one.member for one in saved_record(world).reseeds] == ["etcd-3"]

@@ -29,7 +29,7 @@ def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
     assert saved_record(world).member_of_task(removed.task.id) is not None
 
 
-def test_the_headline_may_be_unknown_while_the_record_is_outdated() -> None:
+def test_availability_may_be_reported_as_unknown_while_the_record_is_outdated() -> None:
     """Clients cannot write, but members that the record does not list might be serving."""
     world = healthy_cluster(None, agents=4, cluster_size=3)
     earlier = world.records.history[-1]

@@ -64,7 +64,7 @@ def test_a_reseed_looks_for_data_again_before_it_chooses_a_seed(mounted: bool) -
         assert [kept.task.id[-2:] for kept in saved_record(world).leftovers] == ["-3", "-3"]
 
 
-def test_a_search_that_finds_no_data_does_not_cancel_the_reseed() -> None:
+def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data() -> None:
     """The agents have new IDs, so the members' earlier tasks stay unreachable."""
     world = scenarios.cluster_with_writes(**VOLUMES)
     for host in hosts_with_executors(world)[1:]:
@@ -79,7 +79,9 @@ def test_a_search_that_finds_no_data_does_not_cancel_the_reseed() -> None:
 
 
 @pytest.mark.parametrize("options", [{}, VOLUMES], ids=str)
-def test_data_that_turns_up_after_a_restore_is_read(options: dict[str, Any]) -> None:
+def test_writes_on_a_disk_that_returns_after_a_restore_can_be_recovered(
+    options: dict[str, Any],
+) -> None:
     world = without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
     run_until(world, lambda: phase(world) == "healthy")
     # The searches in this time exceed the three launches that an unreadable leftover gets.
@@ -87,7 +89,7 @@ def test_data_that_turns_up_after_a_restore_is_read(options: dict[str, Any]) -> 
     assert_writes_recoverable(mount_all(world))
 
 
-def test_a_member_that_was_declared_dead_is_read_after_a_restore() -> None:
+def test_writes_of_a_member_declared_dead_are_recoverable_if_it_returns_after_a_restore() -> None:
     assert_writes_recoverable(scenarios.the_declared_dead_return_after_a_restore())
 
 

@@ -164,7 +164,7 @@ def test_the_step_function_is_deterministic(seed: int) -> None:
     assert schedule.run(draw(seed, registered()), evolve(cores, step=step)).violation == ""
 
 
-def test_seeds_draw_different_worlds() -> None:
+def test_random_seeds_vary_the_cluster_size_etcd_version_and_faults() -> None:
     drawn = [draw(seed, registered()) for seed in range(200)]
     assert {one.cluster_size for one in drawn} == {1, 3, 5, 7}
     assert {one.etcd_version for one in drawn} == {"3.4.23", "3.5.30"}
@@ -175,7 +175,9 @@ def test_seeds_draw_different_worlds() -> None:
 
 
 @pytest.mark.parametrize("kind", registered().values(), ids=lambda kind: kind.name)
-def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
+def test_every_kind_of_fault_can_be_injected_and_the_cluster_recovers_from_it(
+    kind: type[Fault],
+) -> None:
     """Each fault is injected alone into a healthy cluster of three."""
     size = 4096.0 if kind.group == "volumes" else 0.0
     outsiders = 3 if kind.group in ("outsiders", "flags") else 0
@@ -201,7 +203,7 @@ def test_the_repr_of_a_fault_evaluates_to_an_equal_fault(kind: type[Fault]) -> N
     assert eval(repr(fault), {kind.name: kind}) == fault  # noqa: S307
 
 
-def test_a_world_that_cannot_exist_is_refused() -> None:
+def test_the_simulation_rejects_a_process_that_runs_on_a_host_that_is_down() -> None:
     world = World(Options(seed=1))
     world.start()
     world.run(10.0)

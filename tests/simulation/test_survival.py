@@ -116,7 +116,7 @@ def test_members_in_one_zone_are_lost_with_it(world, advice):
     assert result.advice.effects.seconds_without_writes < 10
 
 
-def test_a_zone_is_judged_while_it_is_still_lost():
+def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
     result = row("zone", constraints=("rack:UNIQUE",))
     assert result.seconds_without_writes < 10
     assert result.seconds_until_members_back == math.inf

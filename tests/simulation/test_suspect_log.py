@@ -22,7 +22,7 @@ def has_marks(world):
     return any(file.endswith(".suspect") for files in folders for file in files)
 
 
-def test_a_suspect_log_is_read_again_and_a_new_backup_is_taken():
+def test_a_change_log_read_from_a_corrupt_leader_is_reread_and_a_new_backup_is_taken():
     world = scenarios.a_corrupt_leader_is_followed()
     assert has_marks(world)
     assert world.storage.intact_backups()[-1].reason == FOR_CHANGE_LOG
@@ -30,7 +30,7 @@ def test_a_suspect_log_is_read_again_and_a_new_backup_is_taken():
     settle(world, 300.0)
 
 
-def test_a_corrupt_member_that_was_not_watched_leaves_the_log_alone():
+def test_the_change_log_stays_trusted_if_it_was_not_read_from_the_corrupt_member():
     world = cluster_with_change_log(compare_interval=20.0)
     scenarios.damage(next(one for one in world.etcd.processes if one.raft.leadership is None))
     scenarios.run_until_marked_corrupt(world)
@@ -39,7 +39,7 @@ def test_a_corrupt_member_that_was_not_watched_leaves_the_log_alone():
 
 
 @pytest.mark.parametrize("found", [False, True], ids=["before the verdict", "before the marks"])
-def test_the_next_scheduler_marks_the_log_as_suspect(found):
+def test_the_next_scheduler_marks_a_change_log_from_a_corrupt_member_as_suspect(found):
     world = scenarios.a_wrong_history_is_stored()
     if found:
         scenarios.run_until_marked_corrupt(world)
@@ -51,7 +51,7 @@ def test_the_next_scheduler_marks_the_log_as_suspect(found):
     settle(world, 300.0)
 
 
-def test_the_log_is_marked_if_the_leader_dies_after_one_difference():
+def test_the_change_log_is_marked_suspect_if_the_leader_dies_after_one_hash_mismatch():
     world = scenarios.a_wrong_history_is_stored()
     run_until(world, lambda: world.scheduler.model.comparison.last_result.differing)
     [leader] = world.scheduler.model.comparison.last_result.differing
@@ -68,7 +68,7 @@ def recovered_keys(world):
 
 @pytest.mark.parametrize("full", [False, True], ids=["marked", "the target takes no marks"])
 @pytest.mark.parametrize("survivors", [0, 1], ids=["restore", "reseed"])
-def test_a_recovery_skips_the_suspect_log(survivors, full):
+def test_a_recovery_does_not_replay_changes_that_were_read_from_a_corrupt_member(survivors, full):
     """The survivor is older than the damage, so only the log could extend it."""
     world = cluster_with_change_log(
         compare_interval=60.0, cluster_size=5, agents=6, ping_timeout=600.0

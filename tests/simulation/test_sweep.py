@@ -15,7 +15,9 @@ EVERY_WITH_LOG = 89
 
 
 @pytest.mark.parametrize("operation", sweep.OPERATIONS)
-def test_a_sample_keeps_every_invariant(operation: str) -> None:
+def test_a_sample_of_faults_injected_during_each_operation_breaks_no_invariant(
+    operation: str,
+) -> None:
     first = list(sweep.OPERATIONS).index(operation)
     every = EVERY_WITH_LOG if sweep.OPERATIONS[operation].options.change_log_interval else EVERY
     for case in list(sweep.cases(operation))[first::every]:
@@ -25,17 +27,19 @@ def test_a_sample_keeps_every_invariant(operation: str) -> None:
 @pytest.mark.parametrize(
     "case", ["reseed/6/RecordRolledBack/short", "restore-over-living/8/RecordRolledBack/short"]
 )
-def test_a_seed_that_a_rolled_back_record_does_not_know_keeps_its_writes(case: str) -> None:
+def test_a_reseeded_cluster_keeps_its_writes_if_the_record_is_rolled_back_to_before_it(
+    case: str,
+) -> None:
     outcome = sweep.run(sweep.parse(case))
     assert outcome.violation == ""
     assert outcome.writes > 0
 
 
-def test_a_rolled_back_restore_launches_nothing_beside_the_restored_cluster() -> None:
+def test_rolling_back_the_record_during_a_restore_launches_no_second_cluster() -> None:
     assert sweep.run(sweep.parse("restore/17/RecordRolledBack/short")).violation == ""
 
 
-def test_an_empty_learner_does_not_replace_a_restored_cluster() -> None:
+def test_a_learner_without_data_does_not_replace_a_restored_cluster_after_a_disk_loss() -> None:
     assert sweep.run(sweep.parse("restore/19/DiskLost/short")).violation == ""
 
 
@@ -43,13 +47,13 @@ def test_a_reseeded_cluster_is_backed_up_after_its_record_is_rebuilt() -> None:
     assert sweep.run(sweep.parse("reseed-with-log/11/RecordRolledBack/short")).violation == ""
 
 
-def test_a_case_injects_its_fault() -> None:
+def test_a_sweep_case_injects_the_fault_that_its_name_specifies() -> None:
     outcome = sweep.run(sweep.parse("replace/3/MasterAway/short"))
     assert outcome.faults == {"MasterAway": 1}
     assert outcome.writes > 0
 
 
-def test_a_case_finds_a_planted_bug() -> None:
+def test_a_sweep_case_detects_a_deliberate_bug_in_the_scheduler() -> None:
     cores = registered()["epoch_is_not_raised"].cores()
     assert sweep.run(sweep.parse("pause/1/SchedulerKilled/short"), cores).violation
 

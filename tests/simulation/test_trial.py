@@ -64,7 +64,7 @@ def test_a_trial_without_machines_names_the_missing_machine(example):
 
 
 @pytest.mark.parametrize("kind", ACCIDENTS, ids=lambda kind: kind.name)
-def test_every_accident_can_happen_and_heals(kind, example):
+def test_every_kind_of_fault_can_be_injected_and_the_example_recovers_from_it(kind, example):
     """Each accident is injected alone, at each target."""
     for pick in range(8):
         world = example["Databases"]()

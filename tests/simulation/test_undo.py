@@ -52,11 +52,11 @@ def host_of(world: World, order: orders.Order):
     ],
     ids=str,
 )
-def test_the_undo_has_every_acknowledged_write(options) -> None:
+def test_the_safety_backup_before_a_rollback_has_every_acknowledged_write(options) -> None:
     assert_undo_is_complete(a_busy_cluster_is_rolled_back(**options))
 
 
-def test_the_next_scheduler_completes_the_undo() -> None:
+def test_the_next_scheduler_completes_the_safety_backup_before_a_rollback() -> None:
     world = busy_cluster()
     epoch = saved_record(world).epoch
     world.scheduler.crash_before(
@@ -85,7 +85,7 @@ def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
     assert_serves_the_first_clusters_writes(world)
 
 
-def test_a_cluster_that_is_lost_during_a_rollback_is_restored_from_the_undo() -> None:
+def test_a_cluster_lost_during_a_rollback_is_restored_from_the_safety_backup() -> None:
     world = busy_cluster(restore_automatic=True, reseed_timeout=40.0)
     directories = [process.directory for process in world.etcd.processes]
 
@@ -115,14 +115,14 @@ def fail_the_first_copy(world: World, until: type[orders.Order]) -> None:
     )
 
 
-def test_another_member_provides_the_undo_if_a_copy_fails() -> None:
+def test_another_member_provides_the_safety_backup_if_copying_the_first_ones_data_fails() -> None:
     world = busy_cluster()
     fail_the_first_copy(world, until=orders.BackupKept)
     roll_back(world)
     assert_undo_is_complete(world)
 
 
-def test_the_result_says_what_the_undo_may_lack_if_no_data_can_be_copied() -> None:
+def test_a_rollback_reports_which_writes_its_safety_backup_may_lack_if_copying_fails() -> None:
     world = busy_cluster(cluster_size=1)
     fail_the_first_copy(world, until=orders.FetchBackup)
     roll_back(world)

@@ -64,7 +64,7 @@ def test_a_readdressed_majority_is_reseeded_at_once(
     assert phase(world) == "healthy"
 
 
-def test_the_newest_copy_becomes_the_seed_although_its_address_changed() -> None:
+def test_a_reseed_uses_the_member_with_the_newest_data_even_if_its_address_changed() -> None:
     world = the_newest_copies_are_readdressed()
     settle(world, 300.0)
     seed = saved_record(world).member(saved_record(world).reseeds[0].member)
@@ -119,7 +119,7 @@ def test_a_machine_that_is_still_off_is_awaited() -> None:
     assert saved_record(world).reseed_count == 1, status(world)
 
 
-def test_former_members_are_read_at_their_new_addresses() -> None:
+def test_the_data_of_former_members_is_inspected_after_their_addresses_change() -> None:
     world = cluster_with_writes(3, reseed_timeout=20.0)
     world.inject(AddressesChanged(pick=3, seconds=100.0))
     run_until(world, lambda: len(saved_record(world).leftovers) == 2)

@@ -91,7 +91,7 @@ def world(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["etcd-1", "etcd-2", "etcd-3"])
-def test_a_lost_member_is_a_risk_and_is_replaced_when_forecast(world, name):
+def test_a_lost_member_shows_the_cluster_at_risk_and_is_replaced_at_the_predicted_time(world, name):
     """One of them is the leader, and the scheduler sends its test writes to one."""
     lost_at, host = world.unix, world.scheduler.model.record.member(name).hostname
     world.switch_off(name)
@@ -115,7 +115,9 @@ def test_a_lost_member_is_a_risk_and_is_replaced_when_forecast(world, name):
 
 
 @pytest.mark.parametrize(("sandbox_remains", "launches"), [(True, 1), (False, 2)])
-def test_a_repair_takes_one_launch_if_the_agent_shows_no_data(world, sandbox_remains, launches):
+def test_replacing_a_member_takes_one_launch_if_its_sandbox_is_seen_to_have_no_data(
+    world, sandbox_remains, launches
+):
     world.executors.keeps_sandboxes = sandbox_remains
     follower = next(member for member in world.status()["members"] if not member["leader"])
     executor = world.executors.with_task(follower["task"])
@@ -213,7 +215,7 @@ def test_a_scheduler_that_takes_over_a_resize_blames_no_member(tmp_path):
     assert incident["cause"] == "the cluster is growing from 3 to 5 members"
 
 
-def test_no_time_is_promised_if_an_operator_must_act(tmp_path):
+def test_status_shows_the_command_to_run_and_no_countdown_if_an_operator_must_act(tmp_path):
     world = Watched(tmp_path, auto_reseed=False)
     world.switch_off("etcd-1", "etcd-2")
     world.run(15.0)
@@ -296,7 +298,7 @@ def test_a_rollout_counts_down_to_each_step(tmp_path):
     ]
 
 
-def test_a_member_that_does_not_return_from_planned_work_is_a_risk(world):
+def test_a_member_lost_during_a_planned_restart_is_reported_as_an_at_risk_incident(world):
     world.scheduler.post(RestartAsked(number=1, member="etcd-1"))
     world.clock.run_while(lambda: "etcd-1" not in world.scheduler.model.restarts, 60.0)
     world.switch_off("etcd-1")
@@ -362,7 +364,7 @@ def test_the_history_names_the_right_leader_across_a_restore(tmp_path, automatic
     assert sum("data" in event["about"] for event in world.history()) == 1
 
 
-def test_the_worst_status_fits_one_screen(tmp_path):
+def test_status_fits_an_80_by_24_terminal_with_four_of_seven_members_down(tmp_path):
     world = Watched(tmp_path, cluster_size=7, agents=7, change_log_interval=10.0)
     world.switch_off("etcd-1", "etcd-2", "etcd-3", "etcd-4")
     world.run(100.0)
@@ -382,7 +384,9 @@ def test_the_worst_status_fits_one_screen(tmp_path):
     ],
     ids=["waits for Mesos", "never says down", "takes degraded for an outage"],
 )
-def test_the_headline_oracle_finds_a_planted_bug(world, monkeypatch, function, bug, lost):
+def test_the_simulation_detects_a_deliberate_bug_in_the_reported_availability(
+    world, monkeypatch, function, bug, lost
+):
     monkeypatch.setattr(availability, function, bug)
     world.switch_off(*lost)
     with pytest.raises(Violation, match="the_headline_is_true"):

@@ -100,7 +100,7 @@ def test_more_than_three_flaky_tests_fail_the_run(tmp_path, count, status):
     assert ("more than 3 flaky tests fail the run" in done.stdout) == bool(status)
 
 
-def test_only_timeouts_of_real_tests_are_retried(tmp_path):
+def test_only_tests_marked_real_are_retried_and_only_after_a_timeout(tmp_path):
     """A failed assertion is not retried even if its clean-up times out."""
     tests = (
         fails_once("assertion", "assert 1 == 2")
@@ -202,7 +202,7 @@ def test_the_suite_flag_applies_unless_tests_are_selected_explicitly(tmp_path, f
 
 
 @pytest.mark.parametrize("flags", ["", "--suite=rest", "-m real", "-k test_it", "tests"])
-def test_no_suite_includes_the_applications(tmp_path, flags):
+def test_no_suite_includes_the_tests_in_the_apps_folder(tmp_path, flags):
     (tmp_path / "tests" / "apps").mkdir(parents=True)
     files = {
         "apps/test_events.py": "@pytest.mark.real\ndef test_it(): first_run('apps')",

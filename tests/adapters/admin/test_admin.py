@@ -257,7 +257,7 @@ def test_an_oversized_body_gets_413(leader: Scheduler) -> None:
     assert status == 413
 
 
-def test_the_cores_decision_is_returned_as_409_or_202_and_logged(
+def test_a_refused_command_gets_409_an_accepted_one_gets_202_and_both_are_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     with scheduler() as running, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
@@ -302,14 +302,14 @@ def test_shutdown_refuses_pending_and_new_requests() -> None:
     assert heard == [UninstallAsked(number=1, cluster="c")]
 
 
-def test_an_answer_without_a_waiting_request_still_completes() -> None:
+def test_answering_an_operator_succeeds_even_if_no_http_request_is_waiting() -> None:
     heard: list[Event] = []
     answer = AnswerOperator(number=7, accepted=True, text="x")
     Operator(heard.append).submit(answer)
     assert heard == [CommandDone(command=answer)]
 
 
-def test_invalid_arguments_never_reach_the_core() -> None:
+def test_a_request_with_invalid_arguments_never_reaches_the_controller() -> None:
     """A client must not choose the request number, which could belong to another request."""
     heard: list[Event] = []
     with pytest.raises(BadUsage):

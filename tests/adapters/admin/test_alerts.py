@@ -63,7 +63,7 @@ def test_every_alert_has_a_severity_an_action_and_a_grouping_by_job() -> None:
         assert ("by (job, instance)" if about_one_proxy else "by (job)") in rule["expr"]
 
 
-def test_the_leaders_rule_matches_only_the_scheduler_job() -> None:
+def test_the_rule_that_counts_active_schedulers_matches_only_the_scheduler_job() -> None:
     """In docs/guide/monitoring.md the other jobs have names similar to the scheduler's."""
     schedulers, *jobs = re.findall(r"job_name: (\S+)", (DOCS / "guide/monitoring.md").read_text())
     [rule] = [rule for rule in ALL_RULES if rule.get("record") == "job:etcd_mesos_role:leaders"]

@@ -234,7 +234,7 @@ def test_nothing_is_green_until_data_loss_is_acknowledged(window):
 
 
 @needs_browser
-def test_standbys_are_listed_and_weaker_settings_can_be_accepted(window):
+def test_the_page_lists_standbys_and_lets_the_operator_accept_that_backups_are_off(window):
     story = "given healthy backups=yes\nstart size=3\nrecord stored\nsubscribed fw-1\n"
     story += "running etcd-1 etcd-2 etcd-3 reconciled\nschedulers node1 node2:backup-url=s3://b"
     with opened(window, story):
@@ -289,7 +289,9 @@ def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
 
 @needs_browser
 @pytest.mark.parametrize(("before", "duration"), [("healthy", "for 2 h"), ("down", "for 1 h")])
-def test_a_failover_does_not_reset_the_duration_of_the_verdict(window, before, duration):
+def test_a_scheduler_failover_does_not_reset_how_long_the_cluster_is_shown_as_healthy(
+    window, before, duration
+):
     def fail_over(page):
         page.move_to_the_present()
         page.became(7210, before)
@@ -301,7 +303,7 @@ def test_a_failover_does_not_reset_the_duration_of_the_verdict(window, before, d
 
 
 @needs_browser
-def test_the_leaders_bar_ends_when_there_is_no_known_leader(window):
+def test_the_leaders_bar_on_the_timeline_ends_when_no_leader_is_known(window):
     """It does not start again when the cluster recovers."""
     with opened(window, "given healthy", prepare=outage):
         first, second = bars(window, "leader")
@@ -606,7 +608,9 @@ def test_an_external_member_that_has_not_started_is_listed(window):
 
 @needs_browser
 @pytest.mark.parametrize("width", [1280, 390])
-def test_proxies_are_listed_as_text_with_the_first_expiry_on_top(window, width, tmp_path):
+def test_proxies_are_listed_with_html_escaped_and_the_earliest_certificate_expiry_first(
+    window, width, tmp_path
+):
     markup = "<img/src=x>" + "W" * 80
 
     def report_proxies(shown):

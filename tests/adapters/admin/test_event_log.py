@@ -39,7 +39,7 @@ def test_a_failure_is_logged_again_after_a_recovery() -> None:
     assert [events.add(one, 1.0) for one in (record, DOWN, record)] == [True, False, False]
 
 
-def test_retries_for_a_vanished_machine_are_stored_once() -> None:
+def test_repeated_attempts_to_kill_a_task_are_stored_once_with_a_count() -> None:
     """This holds although they alternate, and other events come in between."""
     kill = HistoryEntry(kind=HistoryKind.END, text="kills etcd-1-1")
     shutdown = HistoryEntry(kind=HistoryKind.END, text="shuts etcd-1-1 down", warning=True)
@@ -58,7 +58,7 @@ def test_alternating_failures_are_stored_once() -> None:
     assert counted(events) == [(DOWN.text, 3), (other.text, 3)]
 
 
-def test_a_flapping_state_is_only_counted_after_a_while() -> None:
+def test_a_flapping_state_stops_adding_entries_and_increments_their_counts_instead() -> None:
     events = EventLog()
     for one in 100 * (DOWN, UP):
         events.add(one, 1.0)
@@ -89,7 +89,7 @@ def test_an_event_after_a_long_pause_gets_a_new_entry() -> None:
     assert [entry.id for entry in events.after(1)] == [2]
 
 
-def test_commands_are_evicted_last_but_leave_room_for_other_events() -> None:
+def test_operator_commands_are_evicted_last_but_leave_room_for_other_events() -> None:
     events = EventLog()
     for kind in (HistoryKind.ORDER, HistoryKind.TASK):
         for number in range(KEPT // 2 + 10):

@@ -98,7 +98,9 @@ def test_damaged_lines_and_unknown_event_kinds_are_skipped(tmp_path: Path) -> No
     assert texts(after) == ["whole"]
 
 
-def test_closing_saves_the_last_events_except_on_a_standby(tmp_path: Path) -> None:
+def test_the_last_events_are_saved_at_shutdown_except_on_a_standby_scheduler(
+    tmp_path: Path,
+) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     standby, keeper = EventKeeper(events, store), EventKeeper(events, store)
     events.add(happened("the end"), 0.0)
@@ -131,7 +133,7 @@ def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
     assert (entry.count, entry.time, entry.last_time) == (60, NOON, NOON + timedelta(minutes=59))
 
 
-def test_saving_a_changed_count_alone_can_be_deferred(tmp_path: Path) -> None:
+def test_saving_can_be_deferred_if_only_an_events_repeat_count_changed(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     kept = StoredEvents(events, store)
     for _ in range(3):
@@ -143,7 +145,9 @@ def test_saving_a_changed_count_alone_can_be_deferred(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("every", "all_stay"), [(20, True), (2, False)])
-def test_commands_are_evicted_last(tmp_path: Path, every: int, all_stay: bool) -> None:
+def test_operator_commands_are_evicted_last_from_the_stored_history(
+    tmp_path: Path, every: int, all_stay: bool
+) -> None:
     """This holds across restarts, as long as commands fill at most half of the history."""
     store, commands = FileHistory(tmp_path, ""), []
     for start in range(0, 2000, 500):
@@ -164,7 +168,7 @@ def test_commands_are_evicted_last(tmp_path: Path, every: int, all_stay: bool) -
     assert 200 < len(left) - len(stayed) < 1000
 
 
-def test_the_history_of_a_released_version_opens(tmp_path: Path) -> None:
+def test_an_event_history_stored_by_an_earlier_release_can_be_read(tmp_path: Path) -> None:
     store = FileHistory(tmp_path, "")
     line = (
         b'{"id": "7e334467-21", "time": "2026-12-21T12:00:00.000+00:00", "kind": "end", '

@@ -56,7 +56,7 @@ def test_metric_names_that_alerts_rely_on_are_exported() -> None:
     assert values["etcd_mesos_cluster_size"] == 3
 
 
-def test_a_standby_exports_no_finding_about_members() -> None:
+def test_a_standby_scheduler_exports_no_metrics_about_member_problems() -> None:
     """It gets no updates about members, so alerts would report all of them as down."""
     record = evolve(START.record, members=(make.member(1, "a"),))
     holder = evolve(START, record=record)

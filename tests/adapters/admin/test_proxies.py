@@ -62,7 +62,7 @@ def status_text(capsys, admin, *flags):
         (0, "expired", "expired at", ["proxy_certificate_expired"]),
     ],
 )
-def test_the_finding_lasts_from_30_days_before_the_expiry_until_the_renewal(
+def test_status_warns_from_30_days_before_a_proxys_certificate_expires_until_renewal(
     capsys, remaining, state, words, reasons
 ):
     with admin_after(HEALTHY) as (admin, now):
@@ -101,7 +101,7 @@ def test_malformed_reports_and_those_for_another_framework_are_ignored():
         assert hosts(admin) == []
 
 
-def test_a_proxy_is_listed_until_it_stops_asking():
+def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
     model, now = staged(HEALTHY)
     snapshots = [(model, now)]
     with showing(snapshots) as address:
@@ -114,7 +114,7 @@ def test_a_proxy_is_listed_until_it_stops_asking():
         assert hosts(admin) == ["running"]
 
 
-def test_a_flood_is_bounded_and_changes_only_the_list_and_one_finding(capsys):
+def test_a_flood_of_proxy_reports_only_fills_a_bounded_list_and_adds_one_warning(capsys):
     paths = ("/stats", "/healthz", "/events", "/v1/incidents")
     with admin_after(HEALTHY) as (admin, now):
         responses = [admin.asked("GET", path) for path in paths]
@@ -138,7 +138,7 @@ def test_a_flood_is_bounded_and_changes_only_the_list_and_one_finding(capsys):
         assert status_text(capsys, admin, "-v").count("Proxy: ") == MAX_PROXIES
 
 
-def test_proxies_do_not_push_a_problem_off_the_screen():
+def test_ctl_status_shows_a_dead_member_within_24_lines_despite_long_proxy_names():
     with admin_after(ONE_DEAD) as (admin, _):
         send(admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc"))
         screen = on_a_terminal(f"-admin={admin.address}", "status", NO_COLOR="1")
@@ -146,7 +146,7 @@ def test_proxies_do_not_push_a_problem_off_the_screen():
     assert len(screen.splitlines()) < 24
 
 
-def test_a_standby_raises_no_finding():
+def test_a_standby_scheduler_does_not_warn_about_an_expired_proxy_certificate():
     with scheduler(standby=True) as standby:
         send(standby, proxy_header(certificate_expiry=0))
         assert (hosts(standby), get(standby)["findings"]) == (["app-1"], [])

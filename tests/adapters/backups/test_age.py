@@ -89,7 +89,7 @@ def test_an_error_of_the_source_is_passed_on_and_no_thread_is_left() -> None:
     until(lambda: all(one.name != "age" for one in threading.enumerate()))
 
 
-def test_memory_does_not_grow_with_the_size() -> None:
+def test_encrypting_and_decrypting_a_large_stream_uses_bounded_memory() -> None:
     block, count = b"x" * 4 * CHUNK, 256
     tracemalloc.start()
     try:

@@ -68,7 +68,7 @@ def test_a_stale_index_does_not_change_the_catalogue(folder):
     assert folder.catalogue() == folder.without_index()
 
 
-def test_a_backup_that_has_become_the_newest_is_not_taken_from_the_index(folder):
+def test_a_manifest_is_read_again_when_deletions_make_its_backup_the_newest(folder):
     for name in folder.names[:5]:
         folder.delete(f"{name}.json")
     folder.write(f"{folder.names[5]}.json", b"{")

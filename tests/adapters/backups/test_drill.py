@@ -88,7 +88,7 @@ def source(request, tmp_path):
         yield Source(cluster, tmp_path)
 
 
-def test_drill_passes_with_later_writes_users_and_an_alarm(source):
+def test_a_restore_drill_passes_despite_later_writes_authentication_and_an_alarm(source):
     put(source.url, "later", "yes")
     call(source.url, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
     enable_users(source.version, source.url, "root:secret")
@@ -130,7 +130,7 @@ def test_drill_restores_the_change_log_and_names_a_bad_segment(source):
 
 
 @pytest.mark.parametrize("kept", [0, 1], ids=["all compacted", "partly compacted"])
-def test_drill_compares_the_change_log_with_a_later_hash(source, kept):
+def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash(source, kept):
     manifest, _ = _log(source, "a", "b", "balance=0400")
     for revision in (manifest.revision + 1, manifest.revision + 3 - kept):
         Gateway(source.url, PATIENCE).compact(revision)
@@ -145,25 +145,25 @@ def test_drill_compares_the_change_log_with_a_later_hash(source, kept):
     assert "its change log differs from the members' data" in drill.result
 
 
-def test_drill_fails_for_a_changed_value(source):
+def test_a_restore_drill_fails_if_a_value_in_the_backup_is_corrupted(source):
     overwrite(source.database, b"balance=1000", b"balance=9000")
     assert "differs from the members' data" in source.drill(source.backup()).failure
 
 
-def test_drill_fails_if_etcd_cannot_start(source):
+def test_a_restore_drill_fails_if_etcd_cannot_start_from_the_backup(source):
     break_entry(source.database, b"unread")
     failure = source.drill(source.backup()).failure
     assert failure.startswith("does not restore: ")
     assert "unmarshal" in failure
 
 
-def test_drill_passes_without_comparing_hashes_after_a_compaction(source):
+def test_a_restore_drill_skips_the_hash_comparison_after_a_compaction(source):
     Gateway(source.url, PATIENCE).compact(put(source.url, "account", "closed"))
     drill = source.drill(source.backup())
     assert (drill.failure, drill.hash_compared) == ("", False)
 
 
-def test_a_local_problem_fails_the_command_and_not_the_backup(source):
+def test_a_local_failure_during_a_restore_drill_does_not_mark_the_backup_as_bad(source):
     manifest = source.backup()
     abandoned = source.folder / "scratch" / "etcd-mesos-drill-killed"
     abandoned.mkdir()
@@ -179,7 +179,7 @@ def test_a_local_problem_fails_the_command_and_not_the_backup(source):
 
 
 @pytest.mark.parametrize("source", VERSIONS[-1:], indirect=True)
-def test_the_result_is_stored_and_deleted_with_its_backup(source):
+def test_the_result_of_a_restore_drill_is_stored_and_is_deleted_with_its_backup(source):
     source.backup()
     drill = Drill(backup=NAME, at=1.0, seconds=2.0, failure="does not restore")
     source.repository().save_drill(drill)

@@ -87,7 +87,7 @@ def test_excluded_datanodes_are_used_when_no_other_is_left(hdfs):
         ("OPEN", "AccessControlException", "Permission denied", Withheld),
     ],
 )
-def test_a_403_counts_against_a_file_only_if_access_is_denied(
+def test_a_403_marks_a_file_as_unreadable_only_if_hdfs_says_that_access_is_denied(
     hdfs, where, exception, message, expected
 ):
     """Listings and checks mark a backup as damaged if one of its files is Withheld."""
@@ -114,6 +114,6 @@ def test_new_files_and_folders_are_private(hdfs, existing):
     }
 
 
-def test_check_creates_no_folder(hdfs):
+def test_checking_write_access_creates_no_folder_for_the_cluster(hdfs):
     try_writing(hdfs.access, CLUSTER)
     assert "/etcd/demo" not in hdfs.modes

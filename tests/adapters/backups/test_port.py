@@ -155,7 +155,7 @@ def test_a_truncated_backup_is_not_committed_but_the_next_backup_is(
     assert scheduler.catalogue().backups == (newer, good)
 
 
-def test_suspect_segments_are_marked_although_their_backup_is_damaged(scheduler):
+def test_change_log_segments_can_be_marked_as_suspect_even_if_their_backup_is_damaged(scheduler):
     first = scheduler.backed_up()
     scheduler.now += 60
     damaged = scheduler.opened()
@@ -196,6 +196,6 @@ def test_wrong_credentials_fail_commands_with_401(scheduler: Scheduler) -> None:
         assert "refused with 401" in scheduler.failure(command)
 
 
-def test_a_closed_port_rejects_commands(scheduler: Scheduler) -> None:
+def test_the_backup_adapter_rejects_commands_after_it_is_closed(scheduler: Scheduler) -> None:
     scheduler.port.close()
     assert scheduler.failure(OPEN) == "the scheduler is closing"

@@ -166,7 +166,7 @@ def page_of(names, truncated, token=""):
     return f"<ListBucketResult>{more}{keys}</ListBucketResult>"
 
 
-def test_s3_without_tokens_is_listed_by_marker(tmp_path):
+def test_s3_without_continuation_tokens_is_paged_by_marker(tmp_path):
     def page(query):
         rest = [name for name in NAMES if f"demo/{name}" > query.get("marker", "")]
         return page_of(rest[:3], len(rest) > 3)

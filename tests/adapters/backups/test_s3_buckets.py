@@ -36,7 +36,9 @@ def place(aws):
 
 @pytest.mark.parametrize("status", [301, 307, 400])
 @pytest.mark.parametrize("first", ["upload", "write", "read"])
-def test_the_first_request_finds_the_region_for_all_others(aws, place, status, first):
+def test_the_buckets_region_is_discovered_once_and_reused_by_later_requests(
+    aws, place, status, first
+):
     aws.region = "eu-west-1"
     aws.wrong_region_status = status
     aws.objects[f"{CLUSTER}/old.db"] = b"old"
@@ -91,7 +93,7 @@ def add_logs(aws, log, backups, kept):
     return segments
 
 
-def test_many_deleted_logs_need_few_requests_and_hide_no_segment(aws, place):
+def test_listing_among_many_deleted_change_logs_needs_few_requests_and_misses_nothing(aws, place):
     log = ChangeLog(target_of(place))
     segments = add_logs(aws, log, 2000, kept={0: 1, 700: PAGE + 1, 701: 2, 1300: 3})
     folders = list(log.folders())
@@ -99,7 +101,7 @@ def test_many_deleted_logs_need_few_requests_and_hide_no_segment(aws, place):
     assert len(aws.signatures) < 40
 
 
-def test_the_log_of_a_lost_backup_is_found_among_deleted_ones(aws, place):
+def test_the_change_log_of_a_lost_backup_is_found_among_many_deleted_change_logs(aws, place):
     log = ChangeLog(target_of(place))
     add_logs(aws, log, 500, kept={495: 1})
     view = RepositoryView(Catalogue(read_at=0.0), log)

@@ -77,7 +77,7 @@ def test_a_subfolder_uses_new_credentials(tmp_path: Path) -> None:
         assert log.files() == ()
 
 
-def test_s3_keeps_segments_out_of_the_clusters_listing(
+def test_change_log_segments_are_stored_outside_the_s3_prefix_of_the_clusters_backups(
     behind_front: tuple[Target, S3Front], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Released versions list every key with the cluster's prefix."""
@@ -97,7 +97,9 @@ def test_s3_keeps_segments_out_of_the_clusters_listing(
     assert target.below(LOG).files() == ()
 
 
-def test_s3_lists_many_logs_with_one_request(behind_front: tuple[Target, S3Front]) -> None:
+def test_many_change_log_folders_on_s3_are_listed_with_one_request(
+    behind_front: tuple[Target, S3Front],
+) -> None:
     target, front = behind_front
     backups = [f"20261122T{hour:02}4500Z-0123abcd-g1-e1" for hour in range(20)]
     extent = Extent(after=1, last=2, since=1.0, until=2.0)

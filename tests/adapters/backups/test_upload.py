@@ -308,7 +308,9 @@ def send_kept(executor: Executor, way: UploadTarget, kept: Kept) -> None:
     )
 
 
-def test_a_kept_snapshot_is_sent_without_etcd(executor: Executor, server: FileServer) -> None:
+def test_a_snapshot_saved_in_the_sandbox_is_uploaded_without_a_running_etcd(
+    executor: Executor, server: FileServer
+) -> None:
     target, way = way_of(server)
     kept = keep(executor, snapshot_like(1_000_000))
     send_kept(executor, way, kept)
@@ -319,7 +321,7 @@ def test_a_kept_snapshot_is_sent_without_etcd(executor: Executor, server: FileSe
     assert (content.size, content.sha256) == (sent.size, sent.sha256)
 
 
-def test_upload_of_a_changed_kept_snapshot_is_aborted(
+def test_the_upload_of_a_saved_snapshot_is_aborted_if_the_file_has_changed(
     executor: Executor, server: FileServer
 ) -> None:
     _, way = way_of(server)
@@ -330,7 +332,9 @@ def test_upload_of_a_changed_kept_snapshot_is_aborted(
     assert FILE not in server.stored()
 
 
-def test_upload_of_a_missing_kept_snapshot_fails(executor: Executor, server: FileServer) -> None:
+def test_the_upload_of_a_saved_snapshot_fails_if_the_file_is_missing(
+    executor: Executor, server: FileServer
+) -> None:
     _, way = way_of(server)
     kept = keep(executor, snapshot_like(1000))
     (executor.sandbox / kept.path).unlink()
@@ -353,7 +357,9 @@ def test_upload_waits_for_a_busy_member(
     assert isinstance(sent, BackupSent), sent
 
 
-def test_without_etcd_nothing_is_sent(executor: Executor, server: FileServer) -> None:
+def test_nothing_is_uploaded_if_etcd_refuses_the_connection(
+    executor: Executor, server: FileServer
+) -> None:
     _, way = way_of(server)
     executor.port.submit(
         SendBackup(

@@ -100,7 +100,9 @@ def reason(event: Event) -> str:
     return event.reason
 
 
-def test_a_single_member_is_healthy_and_makes_progress(one: EtcdCluster, probes: Probes) -> None:
+def test_a_single_member_passes_the_health_and_write_probes(
+    one: EtcdCluster, probes: Probes
+) -> None:
     """The answers name the member that was asked."""
     [member] = one.members
     probed = probes.health(member)
@@ -129,7 +131,7 @@ def test_the_member_list_includes_the_cluster_version(
     assert told() == f"{version[:3]}.0"
 
 
-def test_a_hundred_progress_probes_leave_the_revision_alone(
+def test_a_hundred_write_probes_do_not_change_the_revision(
     one: EtcdCluster, probes: Probes
 ) -> None:
     """Each probe is one raft entry, and creates no revision or lease."""
@@ -152,7 +154,7 @@ def test_etcd_never_grants_the_lease_id_that_probes_revoke(one: EtcdCluster) -> 
     assert [lease["ID"] for lease in leases["leases"]] == [granted["ID"]]
 
 
-def test_progress_passes_under_alarms_and_they_are_reported(
+def test_write_probes_succeed_during_alarms_and_the_health_probe_reports_the_alarm(
     version: str, tmp_path: Path, probes: Probes
 ) -> None:
     """A full store (really full) and a corrupt one still commit; the alarms show in the health."""
@@ -216,7 +218,7 @@ def test_move_leader_succeeds_at_the_leader_and_fails_at_a_follower(
     assert led_by(ids[new]) == new
 
 
-def test_without_a_majority_status_answers_and_progress_fails_in_time(
+def test_without_quorum_health_probes_succeed_and_write_probes_time_out_promptly(
     three: EtcdCluster, probes: Probes, hasty: Probes
 ) -> None:
     leader = three.leading()
@@ -263,7 +265,9 @@ def _asked(event: Event) -> str:
     return str(said.member)
 
 
-def test_a_learner_is_flagged_and_refuses_progress(one: EtcdCluster, probes: Probes) -> None:
+def test_a_learner_is_reported_as_a_learner_and_rejects_the_write_probe(
+    one: EtcdCluster, probes: Probes
+) -> None:
     learner = one.add_learner()
     probed = probes.health(learner)
     assert isinstance(probed, MemberProbed)
@@ -285,7 +289,9 @@ def test_a_member_that_comes_up_is_seen_at_once(one: EtcdCluster, hasty: Probes)
 
 
 @pytest.mark.parametrize("answer", [b"SSH-2.0-OpenSSH_9.2\r\n", b"HTTP/1.1 404 Not Found\r\n\r\n"])
-def test_both_probes_fail_against_a_server_that_is_not_etcd(answer: bytes, hasty: Probes) -> None:
+def test_health_and_write_probes_fail_against_a_server_that_is_not_etcd(
+    answer: bytes, hasty: Probes
+) -> None:
     with peer(answering(answer)) as url:
         hasty.adapter.submit(ProbeMember(member="m", client_url=url))
         assert "not" in reason(hasty.next())
@@ -337,7 +343,7 @@ def test_close_fails_all_pending_commands_and_ends_all_threads() -> None:
     )
 
 
-def test_no_channel_stays_open(one: EtcdCluster, probes: Probes) -> None:
+def test_probes_leave_no_grpc_channel_open(one: EtcdCluster, probes: Probes) -> None:
     """Each probe closes what it opened: no connection to the member is left."""
     import grpc
 

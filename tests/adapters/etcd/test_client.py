@@ -59,7 +59,7 @@ def forgotten() -> None:
     time.sleep(2 * FORGOTTEN_AFTER + 1)  # etcd expires tokens silently, once a second
 
 
-def test_a_client_outlives_its_token(etcd: EtcdCluster) -> None:
+def test_a_client_keeps_working_after_its_auth_token_expires(etcd: EtcdCluster) -> None:
     """This covers requests, leases, and a new watch next to one that used the old token."""
     with client(etcd) as ours:
         lease = ours.lease(60)

@@ -27,7 +27,9 @@ def restart(cluster: EtcdCluster, member: EtcdProcess) -> Gateway:
     return gateway
 
 
-def test_a_member_that_was_down_rejects_every_kind_of_write(version: str, tmp_path: Path) -> None:
+def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_writes(
+    version: str, tmp_path: Path
+) -> None:
     with etcd_cluster(version, 3, tmp_path) as cluster:
         leader = cluster.leading()
         away = next(one for one in cluster.members if one is not leader)
@@ -51,7 +53,7 @@ def test_a_member_that_was_down_rejects_every_kind_of_write(version: str, tmp_pa
         assert (health.revision, health.alarms) == (int(written), (alarm,))
 
 
-def test_rejected_writes_stay_rejected_after_reopening_and_a_restart(
+def test_writes_rejected_while_the_cluster_was_read_only_are_not_applied_on_restart(
     version: str, tmp_path: Path
 ) -> None:
     """After a raft snapshot, a restart no longer replays the entry that raised the alarm."""

@@ -80,7 +80,7 @@ def test_an_external_member_needs_no_json_gateway(
 @pytest.mark.parametrize(
     ("version", "quota", "operations"), [(VERSIONS[0], 8 << 30, 1000), (VERSIONS[-1], -1, 50_000)]
 )
-def test_options_from_the_environment_are_measured(
+def test_probing_detects_etcd_options_that_were_set_by_environment_variables(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, quota: int, operations: int
 ) -> None:
     monkeypatch.setenv("ETCD_ENABLE_V2", "true")

@@ -147,7 +147,9 @@ def promoted(gateway: Gateway, member_id: str) -> bool:
     return True
 
 
-def test_without_quorum_status_answers_and_the_list_does_not(version: str, tmp_path: Path) -> None:
+def test_without_quorum_status_works_but_the_linearizable_member_list_fails(
+    version: str, tmp_path: Path
+) -> None:
     """The linearizable list fails within the time-out; the local one and Status still answer."""
     with etcd_cluster(version, 3, tmp_path / "etcd") as cluster:
         survivor = next(m for m in cluster.members if m is not cluster.leading())

@@ -62,7 +62,7 @@ def test_hashes_reveal_a_changed_byte_in_an_idle_compacted_cluster_with_users(cl
     assert (refused.hashes, len(refused.failures)) == ({}, 3)
 
 
-def test_hashes_reveal_missing_writes_when_idle_compacted_and_busy(cluster):
+def test_hashes_reveal_a_members_missing_writes_in_an_idle_compacted_or_busy_cluster(cluster):
     """The damaged member's transactions fail while a value is wrong.
 
     Once the value is repaired, its hash is right for its own revision.

@@ -56,7 +56,9 @@ def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> No
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_writes_during_the_compaction_do_not_count_as_growth(version: str, tmp_path: Path) -> None:
+def test_writes_during_compaction_are_not_reported_as_growth_caused_by_defragmenting(
+    version: str, tmp_path: Path
+) -> None:
     with etcd_cluster(version, 1, tmp_path) as cluster:
         etcd = cluster.members[0].client_url
 

@@ -78,7 +78,7 @@ def test_a_probe_with_a_token_waits_for_a_late_tls_handshake(tmp_path, monkeypat
         assert gateway.probe().serving_voter
 
 
-def test_a_patient_test_write_outlasts_the_usual_timeout(member):
+def test_a_write_probe_with_an_extended_timeout_waits_for_a_briefly_frozen_member(member):
     write = ProbeProgress(member="m", client_url=member.client_url, patient=True)
     member.signal(signal.SIGSTOP)
     threading.Timer(1.5, member.signal, [signal.SIGCONT]).start()

@@ -97,7 +97,7 @@ def test_the_snapshot_does_not_depend_on_the_message_size(size: int) -> None:
         assert read(url) == DATABASE + DIGEST
 
 
-def test_memory_does_not_grow_with_the_size() -> None:
+def test_streaming_a_large_snapshot_uses_bounded_memory() -> None:
     """Streaming 64 MiB takes less than 8 MiB."""
     piece = bytes(32 * 1024)
     count = 2048

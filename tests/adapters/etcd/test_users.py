@@ -63,7 +63,7 @@ def progress(cluster: EtcdCluster, member: int = 0, asking: EtcdUser | None = No
     return events[0]
 
 
-def test_status_without_a_user_matches_what_root_sees(guarded: EtcdCluster) -> None:
+def test_status_without_credentials_matches_what_root_sees(guarded: EtcdCluster) -> None:
     for member in guarded.members:
         told = Gateway(member.client_url, PATIENCE).status()
         words = ("endpoint", "status", "-w", "json")
@@ -101,7 +101,7 @@ def test_a_probe_reads_fsyncs_without_a_user(guarded: EtcdCluster) -> None:
     assert after.seconds > before.seconds > 0
 
 
-def test_progress_and_the_member_list_are_available_without_a_user(guarded: EtcdCluster) -> None:
+def test_the_write_probe_and_the_member_list_work_without_credentials(guarded: EtcdCluster) -> None:
     """The list also reports that access was denied."""
     assert progress(guarded) == ProgressMade(member="m")
     listing = Gateway(guarded.members[0].client_url, PATIENCE).list_members()
@@ -112,7 +112,7 @@ def test_progress_and_the_member_list_are_available_without_a_user(guarded: Etcd
     assert {entry.id for entry in by_peer.members} == {entry.id for entry in listing.members}
 
 
-def test_a_membership_change_without_a_user_is_refused_for_lack_of_access(
+def test_a_membership_change_without_credentials_is_denied(
     guarded: EtcdCluster,
 ) -> None:
     gateway = Gateway(guarded.members[0].client_url, PATIENCE)
@@ -121,7 +121,7 @@ def test_a_membership_change_without_a_user_is_refused_for_lack_of_access(
     assert (caught.value.outcome, caught.value.lacks_access) == (Outcome.REFUSED, True)
 
 
-def test_a_lost_quorum_is_seen_without_a_user(guarded: EtcdCluster) -> None:
+def test_quorum_loss_is_detected_without_credentials(guarded: EtcdCluster) -> None:
     """The survivor still reports its status, but listing and progress fail."""
     survivor = guarded.members[0]
     for member in guarded.members[1:]:
@@ -134,7 +134,7 @@ def test_a_lost_quorum_is_seen_without_a_user(guarded: EtcdCluster) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_full_etcd_shows_its_alarm_and_progress_without_a_user(
+def test_a_full_etcd_reports_nospace_and_passes_the_write_probe_without_credentials(
     version: str, tmp_path: Path
 ) -> None:
     with etcd_cluster(version, 1, tmp_path / "etcd", "--quota-backend-bytes=65536") as full:
@@ -209,7 +209,7 @@ def test_a_restarted_member_accepts_the_token_from_a_later_probe(guarded: EtcdCl
     until(taken, "it is backed up")
 
 
-def test_a_token_outlives_the_quorum(guarded: EtcdCluster) -> None:
+def test_an_auth_token_is_still_accepted_after_quorum_is_lost(guarded: EtcdCluster) -> None:
     """A survivor still accepts the last token, although no new token can be issued."""
     root, survivor = user(), guarded.members[0]
     Gateway(survivor.client_url, PATIENCE, root).list_members()
@@ -224,7 +224,9 @@ def test_a_token_outlives_the_quorum(guarded: EtcdCluster) -> None:
         assert sum(map(len, snapshot)) == snapshot.size
 
 
-def test_users_may_be_switched_off_and_on_again(guarded: EtcdCluster) -> None:
+def test_calls_keep_working_when_authentication_is_switched_off_and_on(
+    guarded: EtcdCluster,
+) -> None:
     """etcd 3.4 rejects an old token even after authentication is disabled."""
     root, url = user(), guarded.members[0].client_url
     gateway = Gateway(url, PATIENCE, root)

@@ -49,7 +49,7 @@ def member():
         assert server.stop(None).wait(LIMIT)
 
 
-def test_reads_the_users_again_until_all_committed_entries_are_applied(member):
+def test_the_auth_state_is_reread_until_all_committed_entries_are_applied(member):
     with closing(WatchedMember(member.url, "7", None, None)) as watched:
 
         def auth_enabled():

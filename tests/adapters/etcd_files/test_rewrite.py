@@ -45,7 +45,7 @@ def snapshot(tmp_path_factory) -> Path:
         return etcd.save(folder / "snapshot.db")
 
 
-def test_the_same_input_gives_the_same_private_file(snapshot, tmp_path):
+def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(snapshot, tmp_path):
     first, second = tmp_path / "first", tmp_path / "second"
     second.write_bytes(bytes(10**6))
     written = rewrite(snapshot, first, map(put, range(LAST + 1, 60)))
@@ -57,7 +57,9 @@ def test_the_same_input_gives_the_same_private_file(snapshot, tmp_path):
     assert first.stat().st_mode & 0o777 == second.stat().st_mode & 0o777 == 0o600
 
 
-def test_history_is_dropped_only_if_it_does_not_fit(snapshot, tmp_path):
+def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limit(
+    snapshot, tmp_path
+):
     revisions, path = [put(n, size=5000) for n in range(LAST + 1, 90)], tmp_path / "new"
     whole = rewrite(snapshot, path, revisions)
     small = rewrite(snapshot, path, iter(revisions), room=whole.size - 1)
@@ -77,7 +79,9 @@ def test_history_is_dropped_only_if_it_does_not_fit(snapshot, tmp_path):
         ([Revision(42, 0.0, ())], 0, 42),
     ],
 )
-def test_a_missing_revision_is_named(snapshot, tmp_path, revisions, until, missing):
+def test_rewriting_a_snapshot_fails_and_names_the_revision_that_is_missing(
+    snapshot, tmp_path, revisions, until, missing
+):
     with pytest.raises(MissingRevision, match=f"revision {missing} "):
         rewrite(snapshot, tmp_path / "new", revisions, until=until)
     assert not list(tmp_path.iterdir())

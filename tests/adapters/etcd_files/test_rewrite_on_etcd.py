@@ -196,7 +196,9 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
         assert_restores(version, path, record, last, last, ttls)
 
 
-def test_etcd_deletes_below_the_last_branch_of_a_full_level(tmp_path, version):
+def test_etcd_can_compact_a_rewritten_snapshot_that_just_overflows_one_branch_page(
+    tmp_path, version
+):
     """A branch page has 120 leaves, and each of these values takes a leaf."""
     with running(version, tmp_path / "empty") as etcd:
         empty = etcd.save(tmp_path / "empty.db")
@@ -208,7 +210,7 @@ def test_etcd_deletes_below_the_last_branch_of_a_full_level(tmp_path, version):
         assert_usable(etcd)
 
 
-def test_users_come_from_the_other_snapshot(tmp_path, version):
+def test_a_rewritten_snapshot_can_take_its_etcd_users_from_another_snapshot(tmp_path, version):
     root, path = "root:secret", tmp_path / "new.db"
     with running(version, tmp_path / "source") as source:
         etcdctl(version, source.url, "put", "key", "early")

@@ -272,7 +272,9 @@ def test_idle_connections_do_not_lock_out_an_active_client(
 
 
 @pytest.mark.parametrize("spares", [True, False])
-def test_a_full_server_drops_the_oldest_response_unless_it_is_protected(spares: bool) -> None:
+def test_at_the_connection_limit_the_oldest_response_is_cut_unless_configured_not_to(
+    spares: bool,
+) -> None:
     """File downloads are protected.
 
     Event streams are not, because the new client may be a supervisor's liveness check.

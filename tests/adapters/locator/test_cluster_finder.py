@@ -103,7 +103,7 @@ def test_a_loopback_client_url_is_replaced_by_the_schedulers_url_for_it(
     assert looking.find().client_urls == (url,)
 
 
-def test_the_scheduler_that_the_master_names_is_asked(
+def test_the_schedulers_address_is_looked_up_once_at_the_mesos_master(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """The master is read only once, to find that scheduler."""
@@ -133,7 +133,7 @@ def test_a_member_with_tls_makes_the_error_ask_for_certificates(
         finder(master(servers), word).find()
 
 
-def test_a_standby_leads_to_the_active_scheduler(
+def test_the_finder_follows_a_standbys_pointer_to_the_active_scheduler(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
     """A new cluster is found at once, without waiting for the next read of the master."""
@@ -194,7 +194,7 @@ def test_only_the_scheduler_decides_between_two_responding_clusters(
         assert looking.find() == found
 
 
-def test_the_announced_cluster_replaces_the_known_one(
+def test_the_finder_switches_for_good_to_the_cluster_id_that_the_scheduler_reports(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
     """The finder never returns to the old cluster, even if only the old one responds."""
@@ -216,7 +216,7 @@ def test_the_announced_cluster_replaces_the_known_one(
     assert (found.cluster_id, found.client_urls) == (id_of(another), (url_of(another),))
 
 
-def test_an_unannounced_cluster_is_not_used_even_if_it_responds(
+def test_a_responding_cluster_is_not_used_if_the_scheduler_reports_another_cluster_id(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
     """It may be a seed that the scheduler has not verified yet."""
@@ -243,7 +243,7 @@ def test_the_cluster_is_not_used_during_a_reseed(servers: list[Server], etcd: Et
     assert looking.find() == found
 
 
-def test_a_scheduler_without_a_cluster_does_not_outdate_the_known_one(
+def test_the_last_found_cluster_stays_valid_while_the_scheduler_reports_no_cluster(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """The scheduler may still be loading its record."""
@@ -351,7 +351,9 @@ def test_a_half_renewed_certificate_raises_not_found_instead_of_bad_usage() -> N
         looks.find()
 
 
-def test_without_a_certificate_the_scheduler_lists_the_voters(servers, another) -> None:
+def test_without_a_client_certificate_the_finder_gets_the_voters_from_the_scheduler(
+    servers, another
+) -> None:
     url = f"https://127.0.0.1:{free_port()}"
     voter = {"name": "m", "role": "voter", "clientURL": url, "peerURL": url, "serving": True}
     leaving = {"leaving": "drain", "draining": True}

@@ -257,7 +257,9 @@ def test_task_data_that_is_not_base64_is_passed_on_unchanged(
     assert posted.next(ev.TaskLaunched).data == b"%%%"
 
 
-def test_closing_leaves_no_thread(agent: ScriptedAgent, posted: Posted) -> None:
+def test_closing_the_agent_adapter_leaves_no_thread_running(
+    agent: ScriptedAgent, posted: Posted
+) -> None:
     port = MesosExecutor(posted)
     port.submit(NOTHING)
     posted.next(ev.Subscribed)
@@ -267,7 +269,7 @@ def test_closing_leaves_no_thread(agent: ScriptedAgent, posted: Posted) -> None:
     until(lambda: not [t for t in threading.enumerate() if t.name in ours])
 
 
-def test_importing_leaves_sigint_alone() -> None:
+def test_importing_the_agent_adapter_does_not_change_the_sigint_handler() -> None:
     """pymesos installs a handler on import, and the adapter restores the previous one."""
     program = (
         "import signal\n"

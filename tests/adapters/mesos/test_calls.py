@@ -190,7 +190,9 @@ def test_a_launch_without_tasks_fails(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_a_command_of_another_port_fails(subscribed: MesosScheduler, posted: Posted) -> None:
+def test_a_command_meant_for_another_adapter_fails_as_unsupported(
+    subscribed: MesosScheduler, posted: Posted
+) -> None:
     """Submitting never raises."""
     subscribed.submit(ProbeMember(member="etcd-1", client_url="http://127.0.0.1:1"))
     assert "does not support ProbeMember" in posted.next(CommandFailed).reason
@@ -315,7 +317,7 @@ def test_calls_go_out_in_the_order_of_submission(
     assert master.types() == ["SUBSCRIBE", *(kind for _, kind, _ in CALLS)]
 
 
-def test_submitting_does_not_wait(
+def test_submitting_a_call_returns_before_the_master_responds(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
     """`submit` returns before the master has responded."""

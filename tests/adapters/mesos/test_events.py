@@ -249,7 +249,7 @@ def test_one_bad_offer_does_not_spoil_the_others(
     assert [o.id for o in posted.next(OffersReceived).offers] == ["o-99"]
 
 
-def test_updates_are_acknowledged_only_when_asked(
+def test_status_updates_are_acknowledged_only_when_the_controller_requests_it(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """pymesos would acknowledge at once; here the controller does, when it has saved."""

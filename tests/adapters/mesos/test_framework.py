@@ -40,7 +40,7 @@ def test_a_malformed_address_is_refused_in_one_line(text: str) -> None:
     assert "\n" not in str(refused.value)
 
 
-def test_the_port_has_a_default() -> None:
+def test_the_masters_port_defaults_to_5050() -> None:
     """Mesos masters listen on 5050."""
     assert FixedMaster("master.example").leading() == "master.example:5050"
     assert FixedMaster("10.0.0.1:5051").leading() == "10.0.0.1:5051"

@@ -117,7 +117,7 @@ def _skip_to_offers(posted: Posted, count: int) -> None:
     assert len(event.offers) == count
 
 
-def test_reading_stays_linear_in_small_pieces() -> None:
+def test_reading_a_large_event_in_small_pieces_takes_linear_time() -> None:
     """The number of bytes copied while reading grows with the bytes, not with their square."""
     begin = time.process_time()
     event = {"type": "HEARTBEAT", "padding": "x" * 8 * 1024 * 1024}

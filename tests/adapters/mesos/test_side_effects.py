@@ -40,7 +40,7 @@ def adapter_threads() -> list[str]:
     return [t.name for t in threading.enumerate() if t.name.startswith("mesos-")]
 
 
-def test_importing_leaves_signals_and_log_handlers_alone() -> None:
+def test_importing_the_mesos_adapter_installs_no_signal_or_log_handler() -> None:
     """pymesos installs a SIGINT handler and a log handler, and the adapter removes both."""
     program = (
         "import signal, logging\n"
@@ -53,7 +53,7 @@ def test_importing_leaves_signals_and_log_handlers_alone() -> None:
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
 
 
-def test_importing_keeps_a_handler_installed_before() -> None:
+def test_importing_the_mesos_adapter_keeps_the_programs_own_sigint_handler() -> None:
     """This holds even if other code imported pymesos first."""
     program = (
         "import signal\n"
@@ -66,7 +66,7 @@ def test_importing_keeps_a_handler_installed_before() -> None:
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
 
 
-def test_all_threads_are_named_daemons_and_close_ends_them(
+def test_the_adapters_threads_are_named_daemon_threads_that_exit_when_it_is_closed(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
     """Closing takes seconds at most, posts one Disconnected and sends no TEARDOWN."""
@@ -82,7 +82,7 @@ def test_all_threads_are_named_daemons_and_close_ends_them(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_closing_ends_every_command(
+def test_closing_the_adapter_reports_an_outcome_for_every_pending_command(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
     """The call in progress has an unknown outcome.  Queued and later calls fail."""
@@ -114,7 +114,7 @@ def test_closing_while_subscribing_disconnects_once_and_leaves_no_thread(
     assert sum(isinstance(event, Disconnected) for event in posted.all) == 1
 
 
-def test_closing_ends_a_subscribe_that_is_still_queued(
+def test_closing_the_adapter_reports_a_queued_subscribe_as_disconnected(
     schedulers: Schedulers, master: ScriptedMaster, posted: Posted
 ) -> None:
     scheduler = schedulers(master.address)
@@ -235,7 +235,7 @@ def test_the_secret_appears_in_no_log_event_or_repr(
         assert encoded not in text
 
 
-def test_log_messages_are_constant(
+def test_variable_details_are_logged_as_fields_and_not_in_the_message_text(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
@@ -251,7 +251,7 @@ def test_log_messages_are_constant(
     assert [record.__dict__["reason"] for record in ended] == ["the Mesos adapter was closed"]
 
 
-def test_many_attempts_leak_nothing(
+def test_many_refused_subscriptions_leak_no_threads_descriptors_or_memory(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Threads, descriptors and memory stay where they are over hundreds of refused attempts."""

@@ -98,7 +98,9 @@ def test_a_refused_connection_is_reported_with_the_address(
     posted.nothing_more()
 
 
-def test_an_unresolvable_host_name_ends_the_attempt(schedulers: Schedulers, posted: Posted) -> None:
+def test_subscribing_fails_if_the_masters_host_name_does_not_resolve(
+    schedulers: Schedulers, posted: Posted
+) -> None:
     schedulers("no-such-host.invalid").submit(NEW)
     assert "could not connect to no-such-host.invalid:5050" in posted.next(Disconnected, 60).reason
 
@@ -207,7 +209,7 @@ def test_a_plain_web_page_is_not_mistaken_for_an_event_stream(
     assert "answered 200, but not as an event stream: <h1>It works</h1>" in reason
 
 
-def test_a_stream_without_a_stream_id_ends_the_attempt(
+def test_subscribing_fails_if_the_response_has_no_stream_id(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Without a Mesos-Stream-Id, calls could not be fenced."""
@@ -284,7 +286,7 @@ def test_a_stream_without_subscribed_times_out_and_its_events_are_dropped(
     assert len(posted.all) == 1
 
 
-def test_subscribed_without_a_framework_id_ends_the_attempt(
+def test_subscribing_fails_if_the_subscribed_event_has_no_framework_id(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
 
@@ -425,7 +427,7 @@ def test_a_redirect_loop_fails_after_three_redirects(
 @pytest.mark.parametrize(
     "headers", [(), ("Location: /elsewhere",), ("Location: https://a:1/",), ("Location: //[::/",)]
 )
-def test_a_redirect_without_a_usable_location_ends_the_attempt(
+def test_subscribing_fails_on_a_redirect_without_a_usable_location(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, headers: tuple[str, ...]
 ) -> None:
     master.on_subscribe = lambda peer: peer.answer("307 Temporary Redirect", b"", *headers)
@@ -433,7 +435,7 @@ def test_a_redirect_without_a_usable_location_ends_the_attempt(
     assert "redirected to" in posted.next(Disconnected).reason
 
 
-def test_the_attempt_ends_if_no_leading_master_is_known(posted: Posted) -> None:
+def test_subscribing_fails_if_no_leading_master_is_known(posted: Posted) -> None:
 
     class Nobody:
         def leading(self) -> str | None:
@@ -464,7 +466,7 @@ def test_an_exception_in_the_detector_ends_only_the_current_attempt(posted: Post
     scheduler.close()
 
 
-def test_a_new_subscribe_closes_the_old_one_first(
+def test_subscribing_again_closes_the_old_subscription_first(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """The old subscription's Disconnected comes before the new Subscribed; each exactly once."""

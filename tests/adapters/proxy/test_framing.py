@@ -45,7 +45,7 @@ def test_http1_messages_are_counted(messages, data):
     assert counter.completed == len(messages)
 
 
-def test_an_interim_response_answers_no_request():
+def test_a_100_continue_is_not_counted_as_a_completed_response():
     counter = Http1Messages()
     counter.feed(b"HTTP/1.1 100 Continue\r\n\r\n" + MESSAGES[-1])
     assert (counter.completed, counter.between_messages) == (1, True)
@@ -66,7 +66,7 @@ def test_an_interim_response_answers_no_request():
         b"HTTP/1.1 200 OK",
     ],
 )
-def test_a_connection_that_is_not_understood_is_never_moved(head):
+def test_a_connection_with_unparsable_http_is_never_moved_to_another_member(head):
     counter = Http1Messages()
     counter.feed(head + b"\r\n\r\n" + GET)
     assert not counter.between_messages

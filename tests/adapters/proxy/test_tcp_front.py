@@ -216,7 +216,7 @@ def test_connections_beyond_the_limit_are_refused_until_one_closes(network, capl
     until(lambda: not is_closed(network.client(b"")), "a connection is accepted")
 
 
-def test_each_client_gets_its_own_application_protocol(network):
+def test_the_proxy_negotiates_http1_or_http2_with_the_member_to_match_each_client(network):
     network.start(tls=True)
     network.route(network.member(tls=True))
     hesitant = network.client(HTTP2[:1])

@@ -102,7 +102,9 @@ def stored(folder: Path, *segments: Segment) -> Callable[[], Target]:
     return lambda: DirectoryTarget(folder)
 
 
-def test_a_hanging_target_does_not_delay_the_changes_in_memory(snapshot, tmp_path) -> None:
+def test_changes_buffered_in_memory_can_be_replayed_while_the_backup_target_hangs(
+    snapshot, tmp_path
+) -> None:
     released, before = threading.Event(), snapshot.read_bytes()
 
     def hanging() -> Target:
@@ -125,7 +127,7 @@ def test_a_hanging_target_does_not_delay_the_changes_in_memory(snapshot, tmp_pat
 @pytest.mark.parametrize(
     ("agrees_until", "log_ends", "ends"), [(70, 60, 70), (70, 80, 80), (55, 60, 60), (LAST, 80, 80)]
 )
-def test_a_snapshots_newest_writes_are_kept_unless_the_log_differs(
+def test_a_snapshots_newest_writes_are_kept_unless_the_change_log_contradicts_them(
     snapshot, tmp_path, agrees_until, log_ends, ends
 ) -> None:
     replaced = (put(n, b"log/%d" % (1000 + n), 1) for n in range(agrees_until + 1, 71))

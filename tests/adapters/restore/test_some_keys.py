@@ -226,7 +226,7 @@ def test_the_first_page_after_a_failover_has_a_single_key(keys, cluster):
     assert sizes[0] < 20_000
 
 
-def test_narrowed_ranges_miss_no_key(keys, monkeypatch):
+def test_reading_a_prefix_in_many_small_ranges_misses_no_key(keys, monkeypatch):
     monkeypatch.setattr(paging, "RANGE_KEYS", 3)
     texts = {f"/{n * 7}": "" for n in range(200)}
     write(keys, {**texts, "0": "outside"})

@@ -35,7 +35,9 @@ def save_with_locks(version: str, file: Path) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_the_next_scheduler_serves_the_same_snapshot(version: str, tmp_path: Path) -> None:
+def test_a_snapshot_stripped_of_leased_keys_is_identical_after_a_scheduler_failover(
+    version: str, tmp_path: Path
+) -> None:
     file, target = tmp_path / "saved.db", DirectoryTarget(tmp_path / CLUSTER)
     save_with_locks(version, file)
     Backups(target).add(file.read_bytes(), revision=6)

@@ -44,7 +44,7 @@ def age(member, database):
             call(rpc.TxnRequest(failure=[put]), PATIENCE)
 
 
-def test_snapshot_copy_change_log_and_seed_stay_within_the_disk_limit(agent, tmp_path):
+def test_every_step_of_reseeding_from_a_long_running_member_fits_the_disk_limit(agent, tmp_path):
     agent.flags = ENFORCED
     quota, posted = member_disk.quota(1024, 0, None), Posted()
     room = Room(limit=quota.disk.size)

@@ -46,7 +46,7 @@ def left(sandbox):
     return [path for path in KEPT if (sandbox / path).exists()]
 
 
-def test_no_more_is_deleted_than_is_needed(agent, sandbox):
+def test_freeing_disk_space_deletes_no_more_files_than_needed(agent, sandbox):
     agent.flags = ENFORCED
     posted = Posted()
     disk = ContainerDisk(posted, sandbox)
@@ -60,7 +60,7 @@ def test_no_more_is_deleted_than_is_needed(agent, sandbox):
     assert (sandbox / "data/etcd-1/db").exists()
 
 
-def test_a_full_disk_never_deletes_data_that_was_set_aside(agent, sandbox):
+def test_freeing_space_on_a_full_disk_never_deletes_a_former_data_directory(agent, sandbox):
     """It may be the only copy of acknowledged writes."""
     agent.flags = ENFORCED
     more_than_is_free = 2 * free_bytes(sandbox)
@@ -70,7 +70,7 @@ def test_a_full_disk_never_deletes_data_that_was_set_aside(agent, sandbox):
     assert left(sandbox) == [KEPT[2]]
 
 
-def test_a_request_that_can_never_fit_is_refused(agent, sandbox):
+def test_a_request_for_more_space_than_the_sandbox_limit_allows_is_refused(agent, sandbox):
     """The agent would kill the container, and the member with it."""
     agent.flags = ENFORCED
     with pytest.raises(

@@ -239,7 +239,9 @@ def test_the_log_tail_covers_only_the_current_run(posted: Posted, tmp_path: Path
     process.close()
 
 
-def test_closing_kills_and_reaps(process: EtcdProcess, posted: Posted) -> None:
+def test_closing_the_adapter_kills_and_reaps_the_etcd_process(
+    process: EtcdProcess, posted: Posted
+) -> None:
     port = free_port()
     process.submit(
         StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
@@ -328,14 +330,14 @@ def test_only_the_removed_member_logs_its_removal(
 # The record
 
 
-def test_a_saved_record_is_loaded_again(tmp_path: Path) -> None:
+def test_the_executors_saved_state_is_loaded_again_from_the_sandbox(tmp_path: Path) -> None:
     store = SandboxRecord(tmp_path)
     assert store.load() is None
     store.save(ExecutorRecord(epoch=3, task_id="t"))
     assert SandboxRecord(tmp_path).load() == ExecutorRecord(epoch=3, task_id="t")
 
 
-def test_the_record_is_saved_on_a_full_disk(tmp_path: Path) -> None:
+def test_the_executors_state_can_be_saved_on_a_full_disk(tmp_path: Path) -> None:
     """Whether it grows or shrinks, it stays readable."""
     with small_disk(tmp_path / "disk", mebibytes=1) as disk:
         store = SandboxRecord(disk)
@@ -346,7 +348,7 @@ def test_the_record_is_saved_on_a_full_disk(tmp_path: Path) -> None:
             assert store.load() == ExecutorRecord(epoch=4, held=held)
 
 
-def test_a_disk_with_little_space_is_full(tmp_path: Path) -> None:
+def test_a_disk_counts_as_full_if_it_has_no_room_for_another_wal_file(tmp_path: Path) -> None:
     """etcd allocates each file of its log, 64 MB, in advance."""
     with small_disk(tmp_path / "disk", mebibytes=65) as disk:
         assert not is_full(disk)

@@ -78,7 +78,7 @@ def writing(key):
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_the_tail_is_applied_past_a_membership_change_up_to_a_torn_record(
+def test_uncommitted_wal_entries_are_applied_past_a_member_change_up_to_a_torn_record(
     version, change, tmp_path
 ):
     with etcd_cluster(version, 2, tmp_path, *OPTIONS) as cluster:

@@ -175,7 +175,9 @@ def test_a_certificate_for_another_key_is_refused(member) -> None:
 SOON, LATE = (int(time.time() + days * DAY) for days in (2, 900))
 
 
-def test_a_renewed_ca_does_not_extend_the_one_that_etcd_loaded(member) -> None:
+def test_renewing_the_ca_does_not_postpone_the_expiry_of_the_ca_that_etcd_has_loaded(
+    member,
+) -> None:
     """Only the member's own certificate lasts longer."""
     ca = Ca("root")
     old, renewed = (ca.install(member.folder, ca.certificate(until)) for until in (SOON, LATE))

@@ -207,7 +207,7 @@ def test_data_with_another_member_id_is_not_used(tmp_path: Path, task_of: Tasks)
     )
 
 
-def test_a_member_finds_its_data_after_a_seed_has_set_it_aside(
+def test_a_member_finds_its_data_after_an_interrupted_reseed_has_moved_it_aside(
     task_of: Tasks, spec: MemberSpec
 ) -> None:
     """A power cut during a reseed leaves another cluster's data in the data directory."""
@@ -233,7 +233,7 @@ def test_a_member_finds_its_data_after_a_seed_has_set_it_aside(
     assert own_data.find_member_data(unknown, seed.sandbox, NAME) == aside.with_name(f"{NAME}-10")
 
 
-def test_on_a_volume_the_members_data_replaces_an_abandoned_seed(
+def test_a_member_on_a_volume_gets_its_original_data_back_after_an_abandoned_reseed(
     tmp_path: Path, task_of: Tasks, spec: MemberSpec
 ) -> None:
     """The previous sandbox may be gone, but the volume holds both data directories."""
@@ -313,7 +313,9 @@ def test_a_sandbox_hidden_by_a_container_image_is_inaccessible_not_missing(tmp_p
         own_data.find_member_data(own, Path(own.sandbox).with_name("ours"), NAME)
 
 
-def test_an_empty_volume_has_no_data_in_an_image_either(tmp_path: Path) -> None:
+def test_data_on_an_empty_volume_is_reported_as_missing_even_inside_a_container_image(
+    tmp_path: Path,
+) -> None:
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
     (tmp_path / "volume").mkdir()
     with own_data.attach_volume(tmp_path, tmp_path / "volume"), pytest.raises(NoSuchData):

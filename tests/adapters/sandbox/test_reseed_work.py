@@ -167,7 +167,7 @@ def restore_of(saved: ev.SnapshotSaved, tool: Tool, member: EtcdProcess) -> Rest
     )
 
 
-def test_a_survivor_becomes_a_seed_with_every_write_and_can_be_put_back(
+def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     survivor: EtcdProcess, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """The snapshot is taken without quorum.  PutBack restores the data byte for byte."""
@@ -219,7 +219,7 @@ def test_a_snapshot_has_what_etcd_has_not_yet_written_to_its_file(
                 assert len(list(database.reader.entries(LEASES))) == leases
 
 
-def test_a_copy_has_every_acknowledged_write(
+def test_a_snapshot_from_a_copy_of_the_data_directory_has_every_acknowledged_write(
     survivor: EtcdProcess, work: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     """A member restarted without quorum would not serve them.  The copy is deleted afterwards."""
@@ -234,7 +234,7 @@ def test_a_copy_has_every_acknowledged_write(
     assert (tmp_path / saved.path).stat().st_size == saved.size
 
 
-def test_the_timeout_of_a_copy_grows_with_the_size_of_its_database(
+def test_a_temporary_etcd_on_copied_data_gets_more_time_if_the_database_is_larger(
     survivor: EtcdProcess, work: Reseed, posted: Posted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two minutes are not enough on every disk."""
@@ -255,7 +255,7 @@ wait $pid || exit 0
 """
 
 
-def test_a_copy_listens_on_the_tasks_ports_alone(
+def test_a_temporary_etcd_on_copied_data_listens_only_on_the_tasks_ports(
     version: str, survivor: EtcdProcess, posted: Posted, tmp_path: Path
 ) -> None:
     """An agent may kill a container that uses other ports.
@@ -294,7 +294,7 @@ def listening(pid: int) -> set[tuple[str, int]]:
     return found
 
 
-def test_a_copy_needs_no_password_and_the_seed_keeps_authentication(
+def test_reseeding_from_a_stopped_member_needs_no_password_and_keeps_authentication_on(
     version: str, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """No password is available when a stopped member's data is examined."""
@@ -315,7 +315,7 @@ def test_a_copy_needs_no_password_and_the_seed_keeps_authentication(
         assert etcdctl(version, member.client_url, *words, user="root:secret") == "x\n"
 
 
-def test_every_seed_refuses_the_tokens_of_earlier_clusters(
+def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
     version: str, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """etcd would otherwise wait for the token's raft index, and the client would hang.  The second
@@ -358,7 +358,7 @@ DAMAGES_ITS_FIRST_RESULT = """#!/bin/sh
 """
 
 
-def test_a_seed_serves_even_if_its_raft_index_cannot_be_raised(
+def test_a_reseeded_member_serves_even_if_raising_its_raft_index_fails(
     version: str, work: Reseed, posted: Posted, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The attempt fails after it has changed the log, so the snapshot is restored again."""
@@ -407,7 +407,7 @@ def test_a_failed_restore_leaves_the_original_data_recoverable(
         assert contents(tmp_path / DATA) == before
 
 
-def test_remove_kept_deletes_only_the_given_paths_and_is_idempotent(
+def test_cleaning_up_reseed_files_deletes_only_the_given_paths_and_is_idempotent(
     work: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     for path in ("aside/m0-2/member/wal/0.wal", "aside/m0-9/kept", "reseed/2/snapshot.db"):
@@ -422,7 +422,7 @@ def test_remove_kept_deletes_only_the_given_paths_and_is_idempotent(
         assert not (tmp_path / "reseed/2").exists()
 
 
-def test_cancelling_a_copy_kills_its_etcd_and_deletes_its_directory(
+def test_cancelling_a_snapshot_of_copied_data_kills_its_etcd_and_deletes_the_copy(
     posted: Posted, tmp_path: Path, version: str
 ) -> None:
     if version != VERSIONS[-1]:
@@ -458,7 +458,7 @@ def failing(posted: Posted, tmp_path: Path, do: Callable[[Reseed], None]) -> str
     return reason
 
 
-def test_a_copy_is_refused_if_the_disk_lacks_space(
+def test_the_data_directory_is_not_copied_if_the_disk_lacks_space(
     posted: Posted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / DATA).mkdir(parents=True)
@@ -468,7 +468,9 @@ def test_a_copy_is_refused_if_the_disk_lacks_space(
     assert reason == "the disk has 0 MiB free, but 186 MiB are needed"
 
 
-def test_a_copy_fails_and_is_deleted_if_etcd_cannot_start(posted: Posted, tmp_path: Path) -> None:
+def test_copied_data_is_deleted_if_the_temporary_etcd_cannot_start(
+    posted: Posted, tmp_path: Path
+) -> None:
     write_log(tmp_path / DATA, [state(1, 0)])
     reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
     assert reason == "the temporary etcd: No such file or directory"
@@ -488,7 +490,7 @@ def test_a_missing_empty_or_invalid_log_is_unreadable(tmp_path: Path) -> None:
         read_log_end(tmp_path)
 
 
-def test_a_human_readable_file_exists_only_while_the_member_is_held(tmp_path: Path) -> None:
+def test_a_marker_file_exists_only_while_the_executor_keeps_etcd_stopped(tmp_path: Path) -> None:
     store = SandboxRecord(tmp_path)
     held = ExecutorRecord(epoch=4, task_id="t", generation=2, held=Held(epoch=4, generation=2))
     store.save(held)
@@ -498,6 +500,6 @@ def test_a_human_readable_file_exists_only_while_the_member_is_held(tmp_path: Pa
     assert not (tmp_path / HELD_FILE).exists()
 
 
-def test_an_old_record_without_hold_and_seed_fields_is_loaded(tmp_path: Path) -> None:
+def test_old_executor_state_without_the_reseed_fields_can_be_loaded(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"epoch": 3, "task_id": "t"}')
     assert SandboxRecord(tmp_path).load() == ExecutorRecord(epoch=3, task_id="t")

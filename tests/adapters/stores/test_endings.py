@@ -37,7 +37,9 @@ def ended(folder):
 
 
 @pytest.mark.parametrize("framework", ["fw-1", "waiting"])
-def test_an_uninstall_ends_only_its_own_framework(tmp_path, framework):
+def test_an_uninstall_marks_only_its_own_frameworks_cluster_as_deliberately_removed(
+    tmp_path, framework
+):
     opened(tmp_path, backups=BACKUPS).save(RECORD)
     store = opened(tmp_path)
     store.save(evolve(RECORD, framework_id=framework, uninstalling=True))
@@ -50,7 +52,9 @@ def test_an_uninstall_ends_only_its_own_framework(tmp_path, framework):
 @pytest.mark.parametrize(
     ("mode", "damaged"), [(RunMode.RUN, False), (RunMode.FORGET, True), (RunMode.REBUILD, True)]
 )
-def test_forgetting_ends_a_cluster_but_rebuilding_does_not(tmp_path, mode, damaged):
+def test_forgetting_a_cluster_marks_it_as_removed_but_rebuilding_its_record_does_not(
+    tmp_path, mode, damaged
+):
     opened(tmp_path, backups=BACKUPS).save(RECORD)
     if damaged:
         (tmp_path / "f" / "record.json").write_text("damaged")

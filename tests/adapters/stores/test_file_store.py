@@ -96,7 +96,9 @@ def nobody(tmp_path: Path) -> Iterator[None]:
         path.chmod(stat.S_IMODE(mode))
 
 
-def test_the_layout_is_what_the_manual_says(store: FileStore, tmp_path: Path) -> None:
+def test_the_record_file_has_the_documented_path_mode_and_format(
+    store: FileStore, tmp_path: Path
+) -> None:
     """DIR/<framework>/record.json, readable by its owner only, one JSON object."""
     folder = tmp_path / "etcd-test"
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
@@ -221,7 +223,7 @@ def test_a_permission_error_is_reported_with_the_path(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("nobody")
-def test_a_rename_that_may_not_be_durable_is_unknown(tmp_path: Path) -> None:
+def test_a_save_has_an_unknown_outcome_if_the_folder_cannot_be_synced(tmp_path: Path) -> None:
     """The folder can't be synced: the save may or may not survive, so it must be read again."""
     store = FileStore(tmp_path, "etcd-test")
     store.save(RECORD)

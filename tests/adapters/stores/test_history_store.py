@@ -28,7 +28,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[HistorySto
     session.close()
 
 
-def test_pieces_are_written_read_and_removed(store: HistoryStore) -> None:
+def test_chunks_of_the_event_history_can_be_written_read_and_removed(store: HistoryStore) -> None:
     """A missing piece reads as empty, and removing it is not an error."""
     assert store.names() == []
     assert store.read("1") == b""

@@ -22,7 +22,7 @@ def kept(folder: Path, files: dict[str, Path]) -> list[str]:
     return [(one / "etcd").read_text() for one in archive_programs(folder, files)]
 
 
-def test_the_last_sets_are_kept(tmp_path: Path) -> None:
+def test_only_the_most_recent_versions_of_the_binaries_stay_archived(tmp_path: Path) -> None:
     """They are listed newest first, without the current one.  Identical sets count once."""
     folder = tmp_path / "programs"
     assert kept(folder, program(tmp_path, "1")) == []

@@ -108,7 +108,7 @@ def read(session: ZooKeeperSession, znode: str) -> bytes:
     return data
 
 
-def test_the_layout_is_what_the_manual_says(one: Scheduler, path: str) -> None:
+def test_the_znodes_have_the_documented_paths_and_contents(one: Scheduler, path: str) -> None:
     """/path/<framework>/record is JSON, and framework_id beside it is the id alone."""
     assert one.store.load() is None
     one.store.save(RECORD)
@@ -131,7 +131,9 @@ def test_a_first_save_overwrites_a_leftover_framework_id(one: Scheduler, path: s
     assert read(one.session, f"{path}/etcd-test/framework_id") == b"fw-2"
 
 
-def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler, before_commit) -> None:
+def test_a_save_has_an_unknown_outcome_if_zookeepers_response_is_delayed(
+    one: Scheduler, before_commit
+) -> None:
     """Reloading shows that the write succeeded, and the next save does not conflict with it."""
     one.store.load()
     one.store.save(RECORD)
@@ -146,7 +148,7 @@ def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler, before_com
     assert one.store.load() == LAST
 
 
-def test_a_write_cut_off_is_unknown_at_once(
+def test_a_save_reports_an_unknown_outcome_at_once_if_the_connection_drops(
     patient: Scheduler, other: Scheduler, before_commit
 ) -> None:
     """The connection ends after the request was sent: unknown without waiting for the limit."""
@@ -176,7 +178,7 @@ def test_a_write_cut_off_is_unknown_at_once(
     patient.store.save(LAST)
 
 
-def test_a_write_that_never_arrives_is_unknown_and_never_appears_later(
+def test_a_save_lost_in_transit_has_an_unknown_outcome_and_is_never_applied_later(
     one: Scheduler, other: Scheduler, before_commit
 ) -> None:
     """The writer still gets a conflict if another session saves first."""
@@ -236,7 +238,9 @@ def test_the_store_works_in_a_new_session_after_the_old_one_expires(one: Schedul
     assert "LOST" in states
 
 
-def test_a_wiped_path_is_a_conflict_and_then_empty(one: Scheduler, path: str) -> None:
+def test_after_the_znodes_are_deleted_saving_conflicts_and_loading_finds_nothing(
+    one: Scheduler, path: str
+) -> None:
     one.store.load()
     one.store.save(RECORD)
     for znode in ("record", "framework_id", ""):
@@ -251,7 +255,7 @@ def test_a_wiped_path_is_a_conflict_and_then_empty(one: Scheduler, path: str) ->
 
 @pytest.mark.parametrize("during_the_write", [False, True])
 @pytest.mark.parametrize("method", ["save", "delete", "put_aside"])
-def test_a_record_that_was_recreated_by_hand_is_fenced(
+def test_a_stale_writer_cannot_overwrite_a_znode_that_was_recreated_by_hand(
     one: Scheduler, path: str, before_commit, method: str, during_the_write: bool
 ) -> None:
     """The new znode has the same version.  The stale writer may hang after all of its checks."""
@@ -289,7 +293,9 @@ def test_a_writer_that_hangs_does_not_block_a_delete(
     assert one.store.load() is None
 
 
-def test_a_pin_whose_answer_was_lost_is_reused(one: Scheduler, path: str) -> None:
+def test_a_lost_response_leaves_no_temporary_child_znode_after_the_next_save(
+    one: Scheduler, path: str
+) -> None:
     one.store.load()
     one.store.save(RECORD)
     one.line.freeze_answers()

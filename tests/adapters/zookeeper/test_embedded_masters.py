@@ -168,7 +168,7 @@ def refuses(address: str) -> bool:
     return not is_listening(host, int(port))
 
 
-def test_masters_of_another_process_are_not_joined(tmp_path: Path) -> None:
+def test_embedded_masters_refuse_a_zookeeper_path_that_other_masters_use(tmp_path: Path) -> None:
     """The two groups could not share a leader.  A killed process's znodes are waited out."""
     servers = real_zookeeper.shared(1)
     url = servers.url(f"/mesos-{uuid.uuid4().hex}")

@@ -79,7 +79,9 @@ def masters() -> Iterator[Masters]:
     masters.close()
 
 
-def test_the_lowest_sequence_leads(masters: Masters) -> None:
+def test_the_master_whose_znode_has_the_lowest_sequence_number_is_the_leader(
+    masters: Masters,
+) -> None:
     """Each change is reported.  Znodes of log replicas and of older formats are ignored."""
     masters.enter(b"", name="log_replicas")
     masters.enter(b"\x0a\x01", name="info_")
@@ -107,7 +109,9 @@ def test_the_detector_says_why_it_knows_no_leader(masters: Masters) -> None:
     assert masters.detector.leading() is None
 
 
-def test_without_zookeeper_the_last_leader_stays(masters: Masters) -> None:
+def test_the_last_known_leading_master_is_kept_while_zookeeper_is_unreachable(
+    masters: Masters,
+) -> None:
     """A master needs no ZooKeeper to serve; a change is noticed when it is back."""
     first = masters.enter(info(5050))
     assert masters.detector.wait(60.0) == "127.0.0.1:5050"

@@ -54,7 +54,7 @@ def test_lists_age_and_reason_with_and_without_a_scheduler(reason, tmp_path, cap
             assert (row["AGE"], row["REASON"]) == ("5h30m", reason)
 
 
-def test_the_record_identifies_undo_backups_of_earlier_versions():
+def test_a_pre_restore_backup_from_an_older_release_is_still_labelled_as_such():
     stage = Stage()
     stage.play(f"{RESTORED}\ncatalogue 0 7200")
     listed = v1.backups(stage.model, stage.now)["backups"]
@@ -68,7 +68,7 @@ def test_a_manifest_without_a_reason_still_opens():
     assert decode(json.dumps(stored).encode(), made.cluster, made.name) == made
 
 
-def test_the_status_names_the_first_undo_backup_after_repeats():
+def test_after_repeated_restores_status_names_the_backup_taken_before_the_first_one():
     stage = Stage()
     stage.play(RESTORED)
     (first,) = stage.model.record.restores

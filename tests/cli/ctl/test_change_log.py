@@ -98,7 +98,7 @@ def test_fetch_returns_the_keys_as_of_any_revision_or_time(fetch, first):
     assert fetch(f"-at={when(20)}")[0] == 12
 
 
-def test_latest_is_the_end_of_the_log_and_a_name_is_its_snapshot(fetch, first):
+def test_fetching_latest_replays_the_change_log_but_fetching_a_named_backup_does_not(fetch, first):
     assert fetch() == fetch("latest") == fetch("-at=end") == (12, first.states[12])
     assert fetch(first.name(2)) == (2, first.states[2])
     assert fetch(first.name(2), "-at=end") == (12, first.states[12])
@@ -112,12 +112,16 @@ def test_the_time_in_utc_and_the_revision_are_printed(run, tmp_path, first):
 
 
 @pytest.mark.parametrize("moment", [when(1), when(20.1), "13", "-1s"])
-def test_a_moment_outside_the_log_is_refused_with_the_restorable_range(fetch, tmp_path, moment):
+def test_a_point_in_time_outside_the_log_is_refused_and_the_restorable_range_is_shown(
+    fetch, tmp_path, moment
+):
     assert f"{when(2.5)} to {when(20)} (revisions 2 to 12)" in refusal(fetch, "-at", moment)
     assert [one.name for one in tmp_path.iterdir()] == ["target"]
 
 
-def test_a_time_finds_its_cluster_where_revisions_repeat(fetch, stored, histories):
+def test_fetching_by_time_picks_the_right_cluster_if_two_have_the_same_revisions(
+    fetch, stored, histories
+):
     first, second = histories
     stored.add(second, 2, (2, 4))
     assert fetch(f"-at={when(3)}") == fetch(first.name(9), "-at=3") == (3, first.states[3])
@@ -141,7 +145,9 @@ def test_two_frameworks_in_one_folder_have_separate_timelines(fetch, run, stored
     assert ends == {"production": 12, "staging": 4}
 
 
-def test_the_log_of_a_deleted_backup_continues_the_one_before(fetch, stored, first):
+def test_the_change_log_of_a_deleted_backup_is_replayed_on_top_of_the_previous_backup(
+    fetch, stored, first
+):
     for suffix in (".json", ".db"):
         (stored.folder / (first.name(9) + suffix)).unlink()
         assert fetch() == (12, first.states[12])
@@ -249,7 +255,7 @@ def test_list_shows_the_restorable_ranges(run, stored, capsys):
 # Restoring selected keys
 
 
-def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path):
+def test_keys_are_restored_to_their_values_at_a_point_in_time(run, stored, first, tmp_path):
     with etcd_cluster(logged.VERSION, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         status = {
@@ -321,20 +327,22 @@ def test_restore_older_falls_back_to_the_last_revision_before_the_damage(port, s
     assert port.sound(None, port.checks().name).revision == 10
 
 
-def test_an_older_backup_reaches_the_end_of_the_log(port, stored, first):
+def test_if_the_newest_backup_is_damaged_an_older_one_plus_the_log_restores_all_writes(
+    port, stored, first
+):
     damage(stored.folder / f"{first.name(9)}.db")
     point = port.sound(None, port.checks().name)
     assert (point.name, point.revision) == (first.name(2), 12)
 
 
-def test_a_check_without_the_log_chooses_the_newest_snapshot(port, first):
+def test_a_restore_without_the_change_log_chooses_the_newest_snapshot(port, first):
     asked = CheckBackup(source=Source(), origin="", refused=(), seconds=LIMIT, with_log=False)
     point = port.asks(asked).point
     assert (point.name, point.revision, point.moment) == (first.name(9), 9, None)
 
 
 @pytest.mark.parametrize("more", [(), ("-dry-run",)])
-def test_restore_at_a_moment_is_refused_if_the_scheduler_is_too_old(run, more):
+def test_a_point_in_time_restore_is_refused_if_the_scheduler_is_too_old(run, more):
     restore = {"name": "restore", "parameters": {"properties": {"source": {}, "older": {}}}}
     with closing(Server({"/stats": LEADER, "/v1/operations": {"operations": [restore]}})) as old:
         said = refusal(run, "restore", "-at=5", *more, flags=[f"-admin={old.address}"])

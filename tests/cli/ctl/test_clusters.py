@@ -37,7 +37,9 @@ def admin(master: TlsFront) -> Iterator[str]:
         yield f"-admin={running.address}"
 
 
-def test_uninstall_accepts_the_listed_name(capsys: pytest.CaptureFixture[str]) -> None:
+def test_uninstall_accepts_the_name_that_the_clusters_command_prints(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     """The name is also listed for a cluster whose scheduler is down."""
     with closing(Server({})) as mesos:
 

@@ -55,7 +55,7 @@ def test_admin_tls_uses_the_clusters_ca(run, leader, tmp_path):
         assert run(text, "status").startswith("c: ")
 
 
-def test_other_settings_override_the_schedulers_address(run, leader):
+def test_an_explicit_admin_address_overrides_the_one_from_the_schedulers_config_file(run, leader):
     text = "admin-port: 0\n"
     with pytest.raises(BadUsage, match=r"s.yaml:1: -admin-port=0 .* set -admin"):
         run(text, "status")
@@ -64,14 +64,14 @@ def test_other_settings_override_the_schedulers_address(run, leader):
     assert run(f"{text}admin: {leader.address}\noutput: json", "status").startswith("{")
 
 
-def test_the_ca_is_created_where_the_file_expects_it(run, tmp_path):
+def test_ca_init_writes_the_ca_to_the_paths_in_the_config_file(run, tmp_path):
     text = "admin-port: 0\nadmin-tls: true\nca-cert-file: a.crt\nca-key-file: a.key"
     run(text, "ca", "init")
     assert f"--cacert={tmp_path}/a.crt" in run(text, "client-cert", "app", f"-into={tmp_path}")
 
 
 @pytest.mark.parametrize("same_host", [True, False])
-def test_the_targets_credentials_go_to_no_other_host(run, tmp_path, same_host):
+def test_the_backup_targets_credentials_are_sent_to_no_other_host(run, tmp_path, same_host):
     (tmp_path / "secret").write_text("Bearer hunter2")
     member = {"client_url": "http://127.0.0.1:1", "serving": True}
     status = {

@@ -312,6 +312,6 @@ def test_invalid_arguments_are_refused_with_a_usage_error(arguments: list[str], 
     assert says in str(caught.value)
 
 
-def test_acknowledge_is_harmless_without_a_loss(leader, capsys):
+def test_the_acknowledge_command_says_so_if_there_is_no_data_loss_to_acknowledge(leader, capsys):
     ctl.run([f"-admin={leader.address}", "acknowledge"], {ctl.TOKEN_VARIABLE: TOKEN})
     assert capsys.readouterr().out == "there is no data loss to acknowledge\n"

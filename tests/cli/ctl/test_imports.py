@@ -35,7 +35,7 @@ def imported_by(*arguments):
 
 
 @pytest.mark.parametrize("flag", ["-version", "-help"])
-def test_version_and_help_import_no_client(flag):
+def test_the_version_and_help_flags_import_no_slow_or_network_modules(flag):
     assert not imported_by(flag) & {*SLOW, "etcdmesos.adapters", "http.client", "logging", "ssl"}
 
 

@@ -47,7 +47,9 @@ RESTORED = f"{BEGUN}\n{FINISH}\nkilled etcd-2 etcd-3\ntick 3"
     ],
     ids=["bare", "same command", "fails"],
 )
-def test_wait_follows_the_restore_in_progress(story, arguments, then, status, result):
+def test_restore_with_wait_attaches_to_a_restore_that_is_already_in_progress(
+    story, arguments, then, status, result
+):
     streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
     command = [*CTL, "restore", "-wait", *arguments]
     with (

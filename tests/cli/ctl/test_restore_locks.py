@@ -57,7 +57,7 @@ def overlap(*ttls):
     return describe_overlap(leases.read_ttls(by_lease.__getitem__))
 
 
-def test_the_time_with_two_holders_is_never_understated():
+def test_the_warning_never_understates_how_long_a_lock_may_have_two_holders():
     assert overlap() == overlap(0) == ""
     assert "two holders for up to 3601s" in overlap(15, 3601, 0)
     assert overlap(15, 3601, 0).endswith(r"lock\n2")
@@ -66,7 +66,7 @@ def test_the_time_with_two_holders_is_never_understated():
 
 
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
-def test_the_dry_run_and_the_confirmation_warn_of_two_holders(story, capsys):
+def test_the_dry_run_and_the_prompt_warn_that_a_lock_may_get_two_holders(story, capsys):
     command = "restore -over-living -without-leased"
     with cluster(story) as running:
         _, screen = on_a_terminal(running.environment, command)
@@ -90,7 +90,7 @@ def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
 
 @pytest.mark.parametrize("wanted", [False, True])
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
-def test_without_leased_is_stored_in_the_record_only_if_set(story, wanted):
+def test_the_option_to_drop_leased_keys_is_saved_in_the_record_only_if_set(story, wanted):
     """Older schedulers refuse a record that has the field."""
     with cluster(story) as running:
         ctl.run(["restore", "-over-living", f"-without-leased={wanted}"], running.environment)
@@ -101,7 +101,7 @@ def test_without_leased_is_stored_in_the_record_only_if_set(story, wanted):
     assert (b"without_leased" in stored) == wanted
 
 
-def test_without_leased_is_refused_if_the_scheduler_is_too_old(capsys):
+def test_the_option_to_drop_leased_keys_is_refused_if_the_scheduler_is_too_old(capsys):
     restore = {"name": "restore", "parameters": {"properties": {"over_living": {}}}}
     answers = {
         "/stats": {"role": "leader", "why": ""},

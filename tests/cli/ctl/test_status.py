@@ -147,7 +147,7 @@ def test_an_alarm_is_an_outage_though_all_members_serve(capsys):
     assert re.match("Now: .*defrag", shown[1])
 
 
-def test_a_possible_loss_comes_first_in_status_and_explain(capsys):
+def test_possible_data_loss_is_shown_first_by_the_status_and_explain_commands(capsys):
     model, now = staged(HEALTHY)
     record = evolve(model.record, reseeds=(evolve(RESEEDED, unacknowledged=True),))
     with showing([(evolve(model, record=record), now)]) as address:

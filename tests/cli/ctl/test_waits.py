@@ -48,7 +48,7 @@ def test_a_replacement_is_waited_for_until_it_is_done() -> None:
     assert told == [None, None, None, "etcd-2 has been replaced"]
 
 
-def test_the_wait_for_a_move_in_fails_if_a_move_out_cancels_it() -> None:
+def test_waiting_for_the_move_in_command_fails_if_the_move_out_command_cancels_it() -> None:
     stage = Stage()
     assert outcomes.moved_in(status(stage, "given-outside a b c\nmove-in")) is None
     with pytest.raises(OperationFailed, match="move-in was cancelled"):

@@ -63,7 +63,7 @@ def outcome(record: Record) -> tuple[object, ...]:
     )
 
 
-def test_the_survivor_with_the_highest_commit_index_becomes_the_seed() -> None:
+def test_a_reseed_uses_the_survivor_with_the_highest_commit_index() -> None:
     """This holds whether or not its etcd can provide a snapshot."""
     for answers in (True, False):
         here = scene({4: 10, 5: 12}, dead=(1, 2, 3))
@@ -108,7 +108,7 @@ def _with_a_bad_disk(here: Scene) -> Scene:
     return here
 
 
-def test_the_next_survivor_is_tried_if_the_seed_has_a_bad_disk() -> None:
+def test_a_reseed_tries_the_next_survivor_if_the_first_has_a_bad_disk() -> None:
     """The second attempt uses a new generation."""
     here = _with_a_bad_disk(scene({4: 12, 5: 12}, dead=(1, 2, 3)))
     assert here.settle(reseeded)
@@ -116,7 +116,7 @@ def test_the_next_survivor_is_tried_if_the_seed_has_a_bad_disk() -> None:
     assert here.model.record.generation == 3
 
 
-def test_an_older_copy_is_not_used_in_place_of_one_that_fails() -> None:
+def test_a_reseed_retries_the_newest_survivor_instead_of_using_one_with_older_data() -> None:
     """The newer copy is retried, and the message explains how to accept the loss."""
     here = _with_a_bad_disk(scene({4: 12, 5: 10}, dead=(1, 2, 3)))
     assert here.settle(lambda model: model.record.reseed_failures == 2)

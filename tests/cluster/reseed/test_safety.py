@@ -53,7 +53,7 @@ def changes(size: int) -> Iterator[tuple[str, Record, list[set[str]]]]:
 
 
 @pytest.mark.parametrize("size", [1, 3, 5, 7])
-def test_quorum_impossible_agrees_with_brute_force(size: int) -> None:
+def test_the_proof_that_no_quorum_can_form_agrees_with_brute_force(size: int) -> None:
     """Try every size, every pending change, and every combination of member states."""
     for what, record, meant in changes(size):
         possible = configurations(record)
@@ -76,7 +76,7 @@ def test_a_learner_being_added_does_not_count_as_a_voter() -> None:
     assert configurations(record) == (frozenset({"etcd-1", "etcd-2", "etcd-3"}),)
 
 
-def test_holding_another_member_never_invalidates_the_proof() -> None:
+def test_stopping_another_member_never_invalidates_the_proof_that_no_quorum_can_form() -> None:
     for _, record, _ in changes(3):
         possible = configurations(record)
         names = sorted(frozenset().union(*possible))

@@ -63,7 +63,7 @@ def status(stage: Stage) -> dict[str, Any]:
 @pytest.mark.parametrize(
     "at", [Moment(time=TAKEN - 1), Moment(time=UNTIL + 1), Moment(revision=131)], ids=str
 )
-def test_a_moment_outside_the_restore_window_is_refused_at_once(at: Moment) -> None:
+def test_a_point_in_time_outside_the_restorable_range_is_refused_at_once(at: Moment) -> None:
     stage = lost()
     assert stage.model is not None
     record, said = stage.model.record, answer(stage, at=at)
@@ -94,7 +94,9 @@ def test_the_dry_run_says_how_far_the_log_extends_the_backup() -> None:
 
 
 @pytest.mark.parametrize("at", [None, END], ids=str)
-def test_a_rollback_uses_the_log_only_if_a_moment_is_named(at: Moment | None) -> None:
+def test_a_rollback_replays_the_change_log_only_if_a_point_in_time_is_given(
+    at: Moment | None,
+) -> None:
     stage = logged()
     said = answer(stage, over_living=True, at=at)
     stage.play("tick 1")
@@ -102,7 +104,7 @@ def test_a_rollback_uses_the_log_only_if_a_moment_is_named(at: Moment | None) ->
     assert ("the newest snapshot is used" in said.text) == (at is None)
 
 
-def test_the_history_has_the_moment_and_the_caveat() -> None:
+def test_the_summary_of_a_restore_includes_its_point_in_time_and_its_warnings() -> None:
     point = RestorePoint(
         name="b", revision=9, taken_at=UNTIL, size=1, sha256="", caveat="other users"
     )
@@ -173,7 +175,9 @@ LOCKED_OUT = "if root's password has changed since then, the scheduler is locked
         (Users(5, False), "anyone can read and write"),
     ],
 )
-def test_the_dry_run_warns_of_former_users(former: Users | None, warning: str) -> None:
+def test_the_dry_run_warns_if_a_restore_would_bring_back_outdated_etcd_users(
+    former: Users | None, warning: str
+) -> None:
     """Root's password was changed at revision 100."""
     stage = lost()
     old = evolve(backed_up.manifest(backed_up.name_at(60), 60), revision=50, users=former)
@@ -193,7 +197,7 @@ def test_the_dry_run_warns_of_former_users(former: Users | None, warning: str) -
         assert "warning" not in printed(at=at)
 
 
-def test_a_clock_step_is_reported() -> None:
+def test_a_jump_of_the_schedulers_clock_is_reported_as_an_event() -> None:
     stage = logged()
     before = stage.model
     stage.feed(e.ChangesRead(cluster_id="c1", tail=evolve(before.follower.tail, clock_step=-30.0)))

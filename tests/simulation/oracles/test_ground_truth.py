@@ -96,7 +96,9 @@ def test_an_automatic_restore_may_lose_only_writes_that_no_reachable_copy_has(
 
 
 @pytest.mark.parametrize("excuse", [{}, {"undo": COPY.keys}, {"uncopyable": COPY.keys}])
-def test_a_rollback_may_lose_only_what_its_undo_has_or_cannot_have(excuse) -> None:
+def test_a_rollback_may_lose_only_writes_that_its_safety_backup_has_or_could_not_get(
+    excuse,
+) -> None:
     restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))
     facts = (*SERVES, f.LossAccepted(request="restore -over-living"), restored, announced("c2"))
     assert bool(make.verdict(KEPT, *facts)) is not bool(excuse)
@@ -109,7 +111,7 @@ def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
 
 
 @pytest.mark.parametrize(("certified_by", "refused"), [(2, False), (1, True)])
-def test_a_member_with_tls_may_start_only_if_the_highest_epoch_certified_it(
+def test_a_tls_member_may_start_only_with_a_certificate_from_the_newest_scheduler(
     certified_by: int, refused: bool
 ) -> None:
     certificate = evolve(make.command_received(certified_by, recorded=False), certifies=True)

@@ -11,7 +11,7 @@ from tests.simulation.oracles.replaced_records import REBUILT, rebuilt
 LAUNCH = (make.stored(make.LAUNCHING), make.sent(make.launch()))
 
 
-def test_only_the_rebuild_itself_may_skip_generations() -> None:
+def test_only_rebuilding_the_record_may_skip_cluster_generation_numbers() -> None:
     assert make.verdict("served_is_for_ever", *rebuilt()) == ""
     later = make.stored(evolve(REBUILT, generation=201), process=2)
     assert "201 begins after 101" in make.verdict("served_is_for_ever", *rebuilt(), later)
@@ -24,7 +24,7 @@ def test_a_rebuilt_record_must_not_call_a_running_member_dead() -> None:
     assert "etcd-1-1 has exited" in make.verdict("rebuilt_records_fit_what_runs", *trace)
 
 
-def test_a_forgotten_task_id_may_be_used_once_more() -> None:
+def test_a_task_id_that_a_rolled_back_record_lacks_may_be_reused_once() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.record()), *LAUNCH)
     assert make.verdict("launches_are_on_record", *trace) == ""
     assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)
@@ -35,7 +35,7 @@ def test_a_task_id_that_the_old_record_has_is_not_used_again() -> None:
     assert "a second time" in make.verdict("launches_are_on_record", *trace)
 
 
-def test_a_framework_keeps_its_history_while_another_has_the_record() -> None:
+def test_a_reused_task_id_is_detected_even_if_another_framework_ran_in_between() -> None:
     other = make.stored(evolve(make.LAUNCHING, framework_id="other"))
     trace = (*LAUNCH, f.RecordReplaced(record=None), other, f.RecordReplaced(record=make.LAUNCHING))
     assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)

@@ -453,7 +453,7 @@ def test_each_oracle_rejects_a_trace_that_breaks_its_invariant(name: str) -> Non
 
 
 @pytest.mark.parametrize("message", proxies.REFUSED)
-def test_a_proxy_must_not_serve_a_former_cluster_or_a_failed_seed(message: str) -> None:
+def test_a_proxy_must_not_serve_a_former_cluster_or_one_from_a_failed_reseed(message: str) -> None:
     assert message in make.verdict(proxies.OWN_CLUSTER, *proxies.REFUSED[message])
 
 
@@ -504,7 +504,9 @@ def test_reseeding_while_a_member_denies_the_probes_is_a_violation() -> None:
 
 
 @pytest.mark.parametrize(("now", "says"), [(49.0, "was committed 39.0 s ago"), (51.0, "")])
-def test_a_commit_forbids_a_reseed_only_for_the_reseed_timeout(now: float, says: str) -> None:
+def test_a_committed_write_forbids_a_reseed_only_until_the_reseed_timeout_has_passed(
+    now: float, says: str
+) -> None:
     """This holds even if the probe interval is longer than that timeout."""
     settings = evolve(make.SETTINGS, probe_interval=60.0, reseed_timeout=40.0)
     said = make.verdict(
@@ -544,7 +546,7 @@ def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
 NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
-def test_a_late_hold_report_does_not_count_against_the_reseeded_cluster() -> None:
+def test_a_late_report_of_a_stopped_etcd_does_not_make_the_reseeded_cluster_unhealthy() -> None:
     """Two of three members report a hold, which rules out commits unless that reseed is over."""
     for generation, says in ((1, NOT_COMMITTING), (2, "")):
         model = make.model(evolve(make.SERVED, generation=generation), phase="healthy")
@@ -578,7 +580,7 @@ def test_an_external_member_is_a_survivor_only_if_it_received_data(
 
 @pytest.mark.parametrize("replaced", [True, False])
 @pytest.mark.parametrize("outdated", [True, False])
-def test_the_headline_may_be_unknown_only_if_a_fault_has_made_the_record_outdated(
+def test_availability_may_be_reported_unknown_only_if_a_fault_made_the_record_outdated(
     replaced: bool, outdated: bool
 ) -> None:
     fault = [f.RecordReplaced(record=make.SERVED)] if replaced else []

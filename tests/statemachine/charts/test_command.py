@@ -31,7 +31,7 @@ def test_the_command_writes_only_a_diagram_next_to_the_chart(tmp_path):
     assert run(module, tmp_path, "lamp.yaml", "none.yaml") == (1, said)
 
 
-def test_the_projects_own_command_leaves_other_projects_alone(tmp_path):
+def test_the_statecharts_command_does_not_overwrite_another_projects_docs(tmp_path):
     """In another project, it still draws that project's charts."""
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs" / "commands.md").write_text("mine")

@@ -66,13 +66,13 @@ def test_the_example_passes_its_exhaustive_test(run):
     run()["test_every_order"]()
 
 
-def test_an_action_on_the_wrong_event_is_refused_as_shown(run):
+def test_an_action_on_the_wrong_event_is_refused_with_the_documented_error(run):
     with pytest.raises(BadChart) as refused:
         run(("dest: promoting, why", "dest: promoting, before: take_over, why"))
     assert f"    {refused.value}\n" in PAGE.read_text()
 
 
-def test_a_variant_keeps_the_invariants(run):
+def test_a_controller_with_a_replaced_action_still_checks_its_invariants(run):
     example = run(only=1)
     careless = example["controller"].variant(fence=example["promote"])
     arguments = (example["start"](None, 0.0), example["FailoverAsked"](), 0.0)

@@ -164,7 +164,7 @@ def test_a_condition_may_return_any_truthy_or_falsy_value() -> None:
     assert tried.fire("shut", "pushed", ()).state == "shut"
 
 
-def test_firing_keeps_nothing_between_events() -> None:
+def test_a_chart_keeps_no_state_between_events() -> None:
     """The state is an argument: one chart serves any number of models in turn."""
     one = chart()
     assert [one.fire(s, "pushed", ()).state for s in ("shut", "open", "shut", "shut")] == [
@@ -191,7 +191,7 @@ def test_a_condition_is_evaluated_only_once() -> None:
 @pytest.mark.parametrize("context", [(), ("locked",)])
 @pytest.mark.parametrize("state", definition().states)
 @pytest.mark.parametrize("event", ["pushed", "rung", "painted"])
-def test_the_plain_machine_does_what_the_chart_does(state, event, context):
+def test_the_exported_transitions_machine_behaves_like_the_chart(state, event, context):
     machine = chart().machine(initial=state)
     machine.context = context
     assert type(machine) is transitions.Machine

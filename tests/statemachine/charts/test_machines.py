@@ -28,7 +28,7 @@ STAGED = [(RESEED, ReseedStage, of_a_reseed), (RESTORE, RestoreStage, of_a_resto
 
 
 @pytest.mark.parametrize(("machine", "stages", "decisions"), STAGED)
-def test_a_chart_has_the_recorded_stages_and_every_decision(
+def test_a_charts_states_and_events_match_its_stage_enum_and_decision_classes(
     machine: Machine[Context], stages: type[Enum], decisions: ModuleType
 ) -> None:
     """The chart also has no other states or events."""

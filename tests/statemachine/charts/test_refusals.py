@@ -50,7 +50,7 @@ def load(text):
     return Chart(parse(text, ORIGIN), CONDITIONS, ACTIONS)
 
 
-def test_the_good_chart_loads():
+def test_the_valid_chart_that_the_other_tests_modify_loads():
     """The chart that every case below breaks in one place has no mistake itself."""
     assert list(load(GOOD).definition.states) == ["dark", "bright", "broken"]
 
@@ -246,7 +246,7 @@ def test_a_chart_loads_despite_the_programs_own_yaml_resolvers(monkeypatch):
     assert "dark" in parse(GOOD, ORIGIN).states
 
 
-def test_elsewhere_means_every_state_without_another_entry():
+def test_the_source_elsewhere_matches_every_state_without_its_own_entry_for_the_event():
     """A new state then needs no change to that entry."""
     row = "{trigger: [pressed, struck], source: broken"
     assert parse(GOOD.replace(row, row.replace("broken", "elsewhere")), ORIGIN) == parse(

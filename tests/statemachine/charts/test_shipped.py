@@ -27,7 +27,7 @@ def test_the_committed_diagram_matches_the_chart(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CHARTS)
-def test_the_table_has_every_cell(name: str) -> None:
+def test_the_generated_table_has_a_cell_for_every_state_and_event(name: str) -> None:
     """The table shows one cell for every (state, event), and none of them is empty."""
     definition = read(name)
     lines = markdown(definition).splitlines()

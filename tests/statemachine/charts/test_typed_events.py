@@ -45,7 +45,7 @@ def test_an_action_on_an_event_that_it_does_not_declare_is_refused(kind):
         typed.variant(ON_BOTH)
 
 
-def test_a_reconcile_action_cannot_declare_one_event():
+def test_an_action_that_runs_on_every_event_cannot_declare_a_single_event_type():
     with pytest.raises(BadChart, match="ring would get every event, but declares pressed"):
         controller.variant(ring=declaring(Pressed))
 

@@ -112,7 +112,7 @@ def test_a_slow_save_blocks_no_task_and_finishes_before_the_store_closes():
     assert calls == ["saved", "closed"]
 
 
-def test_functions_run_a_coroutine_without_an_event_loop():
+def test_the_functions_adapter_runs_a_coroutine_without_an_existing_event_loop():
     events = queue.SimpleQueue()
     port = Functions(events.put, {Ring: lambda command: nothing(command)})
     port.submit(Ring())

@@ -132,7 +132,7 @@ def test_retries_back_off_and_an_unwanted_command_is_forgotten():
     assert Look() not in [asked.command for asked in later.commands_asked]
 
 
-def test_an_observation_ends_the_command_that_it_answers():
+def test_a_response_event_completes_only_the_command_whose_fields_match():
     """Of two commands of one class, it ends the one whose fields match."""
     look = controller(lambda context: context.ask(Look()), extra="")
     step = look.step(Room(), TimerFired(), 0.0)
@@ -201,7 +201,7 @@ def test_a_command_may_be_generic():
     assert Lend[str](thing="lamp") == Lend(thing="lamp")
 
 
-def test_declaring_ends_on_a_command_is_refused():
+def test_declaring_the_ends_attribute_on_a_command_instead_of_an_event_is_refused():
     """`ends` belongs on the event.  Otherwise nothing would end the command."""
     with pytest.raises(TypeError, match="write `ends = Glance` in Seen, not the other way round"):
         type("Glance", (Command,), {"ends": Seen})

@@ -94,7 +94,7 @@ def test_a_slow_command_does_not_block_another(port):
     assert port.next() == CommandDone(command=Call(name="slow"))
 
 
-def test_a_closed_port_starts_no_command(port):
+def test_a_closed_adapter_starts_no_command(port):
     port.close()
     port.submit(Call(name="nothing"))
     assert port.next().reason == "the program is closing"

@@ -117,7 +117,7 @@ def test_a_command_that_is_no_longer_wanted_is_never_sent():
     assert process.sends(CommandDone(command=A)) == []
 
 
-def test_a_retry_keeps_its_place_while_it_is_wanted():
+def test_a_failed_command_stays_first_in_the_queue_while_it_is_still_wanted():
     process = Process()
     process.sends(Told(want=(A, B)))
     assert process.sends(CommandFailed(command=A, reason="x")) == []
@@ -126,7 +126,7 @@ def test_a_retry_keeps_its_place_while_it_is_wanted():
     assert process.sends(Told(want=(B,)), 1.0) == [B]
 
 
-def test_a_lost_command_holds_its_key_even_after_a_successful_retry():
+def test_a_command_with_unknown_outcome_blocks_its_queue_even_after_a_successful_retry():
     process = Process()
     process.sends(Told(want=(A, B)))
     process.sends(CommandUnknown(command=A, reason="x"), 5.0)
@@ -137,7 +137,7 @@ def test_a_lost_command_holds_its_key_even_after_a_successful_retry():
 
 
 @pytest.mark.parametrize("how", ["want", "emit"])
-def test_a_key_stays_held_across_crashes(how):
+def test_a_command_in_progress_still_blocks_its_queue_after_the_process_crashes(how):
     process = Process()
     process.sends(Told(**{how: (A,)}))
     process.sends(Told(want=(B, OTHER)))
@@ -148,14 +148,14 @@ def test_a_key_stays_held_across_crashes(how):
     assert process.sends(TimerFired(), 12.0) == [B]
 
 
-def test_a_key_is_released_although_its_outcome_raised():
+def test_the_next_queued_command_is_sent_even_if_handling_the_last_outcome_raised():
     process = Process(controller=CONTROLLER.variant(note_done=lambda _: 1 / 0))
     process.sends(Told(emit=(A, B)))
     assert process.sends(CommandDone(command=A)) == []
     assert process.sends(TimerFired(), process.loop.wake_at) == [B]
 
 
-def test_a_field_named_key_orders_nothing():
+def test_commands_are_not_queued_just_because_they_share_a_field_named_key():
     @frozen
     class Get(Command):
         key: str
@@ -189,7 +189,7 @@ def test_a_poll_that_keeps_timing_out_lets_other_commands_run():
     assert process.sends(TimerFired(), process.loop.wake_at) == [B]
 
 
-def test_an_observation_about_something_else_does_not_release_the_key():
+def test_an_unrelated_response_event_does_not_unblock_the_next_queued_command():
     process = Process()
     process.sends(Told(ask=(A, B)))
     assert process.sends(Seen("other")) == []

@@ -360,7 +360,7 @@ def test_a_value_that_would_not_load_correctly_is_not_saved(names, said, tmp_pat
     opened.close()
 
 
-def test_on_record_as_a_string_instead_of_a_tuple_is_refused():
+def test_listing_the_saved_fields_as_a_string_instead_of_a_tuple_is_refused():
     """Each letter is then read as a field name."""
 
     @frozen(kw_only=True, slots=False)
@@ -387,7 +387,7 @@ def test_nan_can_be_saved():
     assert math.isnan(reloaded(tuple[float, ...], (math.nan,))[0])
 
 
-def test_only_the_types_that_record_text_stores_are_checked():
+def test_field_types_are_checked_only_if_they_are_saved_in_the_default_format():
     @frozen(kw_only=True)
     class Cached(Bell):
         cache: "NotImported" = None  # noqa: F821 - as under TYPE_CHECKING

@@ -257,7 +257,7 @@ def test_a_model_is_published_only_after_its_record_is_saved() -> None:
     assert made.model == ("Said", "SaveFailed", "Said")
 
 
-def test_an_exit_waits_for_its_save() -> None:
+def test_an_exit_command_is_dropped_if_saving_the_record_in_the_same_step_fails() -> None:
     """Not even an Exit is released when its step's save failed."""
     log: list[str] = []
 
@@ -269,7 +269,7 @@ def test_an_exit_waits_for_its_save() -> None:
     assert runtime(core, Shelf(log, failures=[StoreUnavailable("x")])).run(START) == 4
 
 
-def test_without_a_save_the_store_is_not_written() -> None:
+def test_the_store_is_not_written_if_a_step_requests_no_save() -> None:
     """A step that changed nothing worth keeping writes nothing."""
     log: list[str] = []
     core = following({"Said start": Step(model=(), commands=(LoadRecord(),))}, "RecordLoaded")
@@ -330,7 +330,7 @@ DELETE, ASIDE = DeleteRecord(), PutRecordAside()
         (ASIDE, StoreUnavailable("x"), CommandFailed(command=ASIDE, reason="x")),
     ],
 )
-def test_deleting_or_putting_aside_the_record_gives_one_outcome(
+def test_deleting_or_archiving_the_record_posts_exactly_one_outcome_event(
     command: Command, failure: StoreError | None, expected: Event
 ) -> None:
     """If the store's response is lost, the outcome is unknown."""
@@ -375,7 +375,9 @@ def test_deleting_fails_if_the_store_does_not_support_it() -> None:
     assert [type(event) for event in heard[1:]] == [CommandFailed]
 
 
-def test_a_core_that_raises_does_not_end_the_loop(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_exception_in_the_controller_does_not_end_the_event_loop(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     """The event is dropped with a log entry, the model stays, and the next event is taken."""
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -395,7 +397,7 @@ def test_a_core_that_raises_does_not_end_the_loop(caplog: pytest.LogCaptureFixtu
     assert all(record.exc_info for record in caplog.records)
 
 
-def test_the_timer_still_fires_after_the_core_raises() -> None:
+def test_the_timer_still_fires_after_the_controller_raises() -> None:
     """A core that raised is asked again after a pause, even if nothing else happens."""
     times: list[float] = []
 
@@ -474,7 +476,7 @@ def test_run_returns_the_exit_status_and_keeps_the_reason() -> None:
     assert made.exit_reason == "enough"
 
 
-def test_every_port_is_closed_once() -> None:
+def test_every_adapter_is_closed_exactly_once_when_the_runtime_exits() -> None:
     """This holds for a port with several kinds of commands too.  The store is closed last."""
     log: list[str] = []
     core = following({}, end_on="Said start")
@@ -483,7 +485,7 @@ def test_every_port_is_closed_once() -> None:
     assert log == ["ear closed", "store closed"]
 
 
-def test_ports_are_closed_when_the_loop_breaks() -> None:
+def test_adapters_are_closed_when_an_exception_ends_the_event_loop() -> None:
     """Whatever ends the loop, adapters are closed."""
     log: list[str] = []
 
@@ -499,13 +501,13 @@ def test_ports_are_closed_when_the_loop_breaks() -> None:
     assert log == ["ear closed", "store closed"]
 
 
-def test_two_ports_for_one_command_are_refused() -> None:
+def test_two_adapters_for_the_same_command_class_are_refused() -> None:
     """Each kind of command belongs to exactly one port."""
     with pytest.raises(ValueError, match="two ports handle Shout"):
         runtime(following({}, ""), Shelf([]), Ear([]), Ear([], (Whisper, Shout)))
 
 
-def test_a_command_without_a_port_fails() -> None:
+def test_a_command_that_no_adapter_handles_fails() -> None:
     """Otherwise it would stay in progress forever."""
     heard: list[Event] = []
 
@@ -521,7 +523,7 @@ def test_a_command_without_a_port_fails() -> None:
     )
 
 
-def test_on_step_is_called_for_every_step() -> None:
+def test_the_on_step_callback_is_called_for_every_step() -> None:
     """`on_step` gets the event, the model before it and the step, after the commands went out."""
     log: list[str] = []
 

@@ -173,7 +173,9 @@ def test_a_record_that_differs_only_in_its_commands_is_a_conflict(round_trip):
 
 @ROUND_TRIPS
 @pytest.mark.parametrize("tune", [1j, math.nan], ids=["not JSON", "not equal to itself"])
-def test_an_own_save_is_recognized_with_an_unusual_command(round_trip, tune):
+def test_a_reloaded_record_with_unusual_command_values_is_not_mistaken_for_a_conflict(
+    round_trip, tune
+):
     own = playing(["a", tune])
     assert not is_conflict(own, round_trip(own))
 
@@ -186,7 +188,7 @@ POLLING = bell.controller.variant(ring=lambda context: context.ask(bell.Ring(), 
 
 
 @pytest.mark.parametrize("record", [None, OLD])
-def test_fields_that_start_sets_are_saved_once_before_a_polled_command(record):
+def test_fields_set_at_startup_are_saved_once_before_a_repeated_command_is_first_sent(record):
     model = evolve(bell.start(record, 0), phase="ringing", presses=42)
     loop = new_loop(POLLING.step, model)
     assert list(loop.take(TimerFired(), 0)) == [Save(model.record), bell.Ring()]
@@ -198,7 +200,7 @@ def sending(*commands):
     return new_loop(lambda model, *_: Step(model=model, commands=commands), bell.start(None, 0))
 
 
-def test_a_core_that_ignores_a_failed_save_sends_nothing_unsaved():
+def test_no_command_is_sent_while_saves_fail_even_if_the_controller_ignores_the_failure():
     loop = sending(bell.Ring())
     for _ in range(2):
         turn = loop.take(TimerFired(), 0)
@@ -208,7 +210,7 @@ def test_a_core_that_ignores_a_failed_save_sends_nothing_unsaved():
 
 
 @pytest.mark.parametrize("commands", [(), (Exit(status=0),), (LoadRecord(), bell.Ring())])
-def test_a_process_that_waits_exits_or_loads_does_not_write(commands):
+def test_a_step_that_only_waits_exits_or_loads_does_not_save_the_record(commands):
     assert tuple(sending(*commands).take(TimerFired(), 0)) == commands
 
 

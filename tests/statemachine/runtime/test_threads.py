@@ -88,7 +88,7 @@ def test_a_change_that_may_have_taken_effect_has_an_unknown_outcome(port, error,
         assert "\n" not in said.reason
 
 
-def test_a_port_with_secrets_hides_the_message_of_an_unexpected_error(port, caplog):
+def test_an_adapter_that_handles_secrets_hides_the_message_of_an_unexpected_error(port, caplog):
     """The message may contain a secret."""
     with caplog.at_level(logging.ERROR):
         port.submit(Change(do=raising(KeyError("planted"))))

@@ -35,7 +35,7 @@ def run(folder, name, *replaced):
 
 
 @pytest.mark.parametrize("name", ["test_every_order", "TestRandomOrders", "test_simulation"])
-def test_the_examples_tests_pass_only_with_the_order_key(name, tmp_path):
+def test_the_canary_examples_tests_pass_only_if_its_commands_are_ordered(name, tmp_path):
     ordered = run(tmp_path / "ordered", name)
     assert ordered.returncode == 0, ordered.stdout
     unordered = run(tmp_path / "unordered", name, UNORDERED)

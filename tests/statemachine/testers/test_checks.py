@@ -46,7 +46,9 @@ IN_THE_CANARY = {
 
 
 @pytest.mark.parametrize(("planted", "said"), IN_THE_CANARY.values(), ids=IN_THE_CANARY)
-def test_every_tester_finds_each_mistake_planted_in_the_canary(planted, said, canary, finding):
+def test_every_test_tool_finds_each_deliberate_bug_in_the_canary_example(
+    planted, said, canary, finding
+):
     tests = canary(*planted)
     assert said in finding(tests.controller, tests.start, tests.Balancers)
 
@@ -96,13 +98,13 @@ def failover(tmp_path, monkeypatch):
     "trigger",
     ["check_done", "check_failed", "check_unknown", "command_failed", "command_unknown", "seen"],
 )
-def test_a_late_check_outcome_that_ends_fencing_is_reported(trigger, failover, finding):
+def test_a_state_change_caused_by_a_stale_commands_outcome_is_reported(trigger, failover, finding):
     found = finding(*failover(trigger, "source: fencing, dest: promoting"), seconds=0)
     assert "requested while serving, ends fencing" in found
     assert f"({trigger}, failover.yaml:1" in found
 
 
-def test_an_intended_late_outcome_is_accepted(failover, finding):
+def test_a_transition_marked_late_may_be_triggered_by_a_stale_commands_outcome(failover, finding):
     entry = "source: fencing, dest: promoting, late: true"
     assert finding(*failover("check_done", entry), seconds=0, faults=0) == ""
 
@@ -146,7 +148,7 @@ def test_a_controller_may_exit_once_it_has_settled(finding):
     assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
 
 
-def test_the_environment_is_checked_before_an_instant_command(finding):
+def test_the_environments_check_also_sees_states_whose_command_completes_instantly(finding):
     class Strict(Visitor):
         instant = (bell.Ring,)
 

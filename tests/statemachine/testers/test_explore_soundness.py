@@ -71,7 +71,7 @@ class Fields:
 
 
 @pytest.mark.parametrize("base", [Fields, list, tuple, dict, set])
-def test_the_attributes_of_a_subclass_are_compared(base):
+def test_states_that_differ_only_in_a_subclass_attribute_are_treated_as_different(base):
     class Extended(base): ...
 
     one, same, other = Extended(), Extended(), Extended()

@@ -111,21 +111,21 @@ def start_once(record, now):
     ("accidents", "missing"),
     [((), ["ring_failed", "ring_unknown"]), ((DiskFull,), ["ring_unknown"]), ((MessagesLost,), [])],
 )
-def test_a_trial_injects_only_the_faults_that_it_lists(accidents, missing):
+def test_a_simulation_injects_only_the_faults_that_its_class_lists(accidents, missing):
     class Sheltered(House):
         faults, start = accidents, staticmethod(start_once)
 
     assert simulate(Sheltered, range(50)).coverage.outcomes == missing
 
 
-def test_a_world_without_the_crash_rules_never_restarts(defaults):
+def test_the_controller_is_never_restarted_if_the_hypothesis_crash_rules_are_disabled(defaults):
     class Immortal(faulty_world(bell.controller, start_once, [just(bell.Pressed())])):
         the_process_is_killed = the_process_dies_after_a_save = None
 
     run_state_machine_as_test(Immortal, settings=settings(defaults, max_examples=10))
 
 
-def test_each_short_run_starts_with_the_defaults_of_a_subclass():
+def test_each_short_run_resets_the_test_worlds_attributes_to_their_class_defaults():
     counts = []
 
     class Counting(faulty_world(bell.controller, bell.start)):

@@ -64,12 +64,12 @@ def test_a_correct_controller_renews_in_every_run(attributes):
         assert world.model.serial >= 3
 
 
-def test_renewals_get_every_outcome():
+def test_simulating_the_renewal_example_covers_every_transition_and_command_outcome():
     idle = simulate(Renewals, SEEDS)
     assert (idle, idle.coverage.transitions, idle.coverage.outcomes) == ((), [], [])
 
 
-def test_a_forgotten_wake_by_is_reported_without_an_oracle():
+def test_a_controller_that_forgets_to_set_its_timer_is_reported_without_a_custom_oracle():
     forgetful = controller.variant(sleep=lambda context: context)
     with pytest.raises(Violation, match=r"while valid, Renew\(serial=1\) .* `wake_by`"):
         simulate(trial(controller=forgetful, never_expires=None), [0])
@@ -103,7 +103,7 @@ def test_simulate_finds_a_bug_that_needs_a_fault_during_a_renewal(faults):
         simulate(trial(controller=NEVER_RETRIES, faults=faults), SEEDS)
 
 
-def test_idle_time_counts_towards_settles_within():
+def test_time_spent_waiting_for_a_timer_counts_towards_the_deadline_to_settle():
     def renewed_twice(world):
         return world.model.serial >= 2
 
@@ -112,7 +112,7 @@ def test_idle_time_counts_towards_settles_within():
     assert not simulate(trial(settled=renewed_twice, settles_within=3 * MONTH), SEEDS)
 
 
-def test_explore_tries_faults_early_although_the_timer_repeats():
+def test_exploration_finds_a_missing_retry_quickly_despite_a_repeating_timer():
     result = explore(NEVER_RETRIES, start, settled=valid)
     assert str(result.counterexample.error) == "waits forever while renewing"
     assert result.states < 1000

@@ -33,7 +33,7 @@ class Declared(bell.Bell):
 
 
 @pytest.mark.parametrize("model", [Unsupported, Declared])
-def test_the_controller_runs_in_every_tester(model, finding):
+def test_a_controller_with_a_custom_store_passes_every_test_tool(model, finding):
     def start(record, _now):
         return model(phase="quiet").resumed(record)
 

@@ -40,20 +40,22 @@ def planted(request, tmp_path, monkeypatch):
     return pages.load(path, monkeypatch), error
 
 
-def test_explore_finds_the_bug(planted):
+def test_exhaustive_exploration_finds_a_deliberate_bug_in_the_saga_example(planted):
     wrong, error = planted
     result = explore(wrong.controller, wrong.start, environment=wrong.Services)
     assert re.search(error, str(result.counterexample)), result
 
 
-def test_simulate_finds_the_bug(planted):
+def test_random_simulation_finds_a_deliberate_bug_in_the_saga_example(planted):
     wrong, error = planted
     for first in (0, 100, 200):
         with pytest.raises(Violation, match=error):
             simulate(wrong.Shop, range(first, first + 100))
 
 
-def test_faulty_world_finds_the_bug_in_nine_of_ten_runs(planted, defaults):
+def test_hypothesis_finds_a_deliberate_bug_in_the_saga_example_in_nine_of_ten_runs(
+    planted, defaults
+):
     wrong, error = planted
     found = 0
     for number in range(10):

@@ -29,7 +29,7 @@ def test_each_request_is_counted_exactly_once_despite_crashes():
     assert simulate(Visited, range(300)) == ()
 
 
-def test_runs_that_lost_their_event_are_reported():
+def test_simulate_warns_of_runs_that_did_nothing_because_their_input_event_was_lost():
     rung = set()
 
     class Posted(House):

@@ -44,19 +44,19 @@ def violation(run, *arguments):
     return raised.value
 
 
-def test_both_the_oracle_and_the_invariant_are_reported():
+def test_a_bug_that_fails_an_oracle_and_an_invariant_is_reported_with_both():
     found = violation(Careless(2).go)
     assert found.oracle == "counts_presses"
     assert "counts_presses: it rang at zero" in str(found)
 
 
-def test_later_seeds_run_until_an_oracle_finds_the_bug():
+def test_simulate_tries_more_seeds_after_a_broken_invariant_until_an_oracle_fails():
     found = violation(simulate, Careless, range(5))
     assert found.oracle == "counts_presses"
     assert str(found).endswith("replay: Careless(2, print).go()")
 
 
-def test_the_invariant_of_an_earlier_run_is_reported_too():
+def test_an_invariant_broken_in_an_earlier_run_is_reported_with_a_later_failure():
     class PressedOnce(Careless):
         def begin(self):
             if self.seed == 0:
@@ -65,12 +65,12 @@ def test_the_invariant_of_an_earlier_run_is_reported_too():
     assert violation(simulate, PressedOnce, range(2)).oracle == "it_settles"
 
 
-def test_the_invariant_alone_fails_the_simulation():
+def test_a_broken_invariant_fails_the_simulation_even_if_no_oracle_fails():
     assert violation(Careless(0).go).oracle == "it_raises"
     assert str(violation(simulate, Careless, range(2))).endswith("replay: Careless(0, print).go()")
 
 
-def test_a_later_error_does_not_hide_the_invariant():
+def test_a_later_exception_does_not_hide_a_broken_invariant():
     class Fragile(Careless):
         def carry_out(self, command):
             raise KeyError(command)
@@ -78,13 +78,13 @@ def test_a_later_error_does_not_hide_the_invariant():
     assert "KeyError" in str(violation(simulate, Fragile, [0]))
 
 
-def test_a_run_without_go_stops_at_the_invariant():
+def test_a_manually_driven_simulation_stops_at_a_broken_invariant():
     world = Careless(0)
     world.program.start()
     assert violation(world.run, 10).oracle == "it_raises"
 
 
-def test_an_original_controller_stops_at_the_broken_invariant():
+def test_a_controller_without_replaced_actions_stops_at_the_first_broken_invariant():
     class Original(Careless):
         controller = checked(count=bell.rest)
 

@@ -61,7 +61,7 @@ def test_an_endless_loop_of_callbacks_raises_runaway() -> None:
         clock.run_until(1.0, calls_max=1000)
 
 
-def test_a_cut_drops_new_messages_and_those_in_transit(network: Network) -> None:
+def test_cutting_a_link_drops_new_messages_and_those_in_transit(network: Network) -> None:
     """A one-way cut spares the other direction.
 
     By default, healing delivers no dropped message.
@@ -80,7 +80,9 @@ def test_a_cut_drops_new_messages_and_those_in_transit(network: Network) -> None
     assert sorted(seen) == ["before", "elsewhere", "the other way"]
 
 
-def test_late_messages_come_when_a_cut_heals_in_time(network: Network) -> None:
+def test_messages_are_delivered_late_if_a_cut_link_is_repaired_soon_enough(
+    network: Network,
+) -> None:
     """This models TCP, which retransmits unacknowledged data for a while."""
     network.late_probability = 1.0
     seen: list[str] = []

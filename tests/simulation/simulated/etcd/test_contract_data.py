@@ -23,7 +23,9 @@ from tests.simulation.simulated.etcd.contract import (
 )
 
 
-def test_a_new_token_changes_the_ids_only_if_the_member_has_no_data(cluster: Cluster) -> None:
+def test_a_new_cluster_token_changes_the_ids_only_if_the_member_has_no_data(
+    cluster: Cluster,
+) -> None:
     cluster.start(0, [0], token="one")
     until(cluster, lambda: serves(cluster, 0))
     one = health(cluster, 0)

@@ -231,7 +231,7 @@ def test_a_second_process_waits_for_a_locked_directory_and_exits_on_a_used_port(
     world.etcd.check()
 
 
-def test_impossible_worlds_are_refused() -> None:
+def test_the_simulation_rejects_states_that_a_real_etcd_cannot_reach() -> None:
     """A process cannot run on a host that is down, use another host's address, or commit entries
     that it lacks."""
     world = World()
