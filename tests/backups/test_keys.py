@@ -38,7 +38,7 @@ def test_each_key_is_compared_once_and_in_order(backup, cluster):
     )
 
 
-def test_a_leased_key_keeps_its_current_lease_unless_it_was_deleted():
+def test_a_restored_key_keeps_its_current_lease_and_has_none_if_it_had_been_deleted():
     had = Entry(key=b"k", value=b"old", lease=7)
     living = Difference(
         in_backup=had, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)
@@ -48,7 +48,7 @@ def test_a_leased_key_keeps_its_current_lease_unless_it_was_deleted():
     assert (gone.lease, gone.loses_lease) == (0, True)
 
 
-def test_a_lease_that_the_key_lacked_in_the_backup_is_removed():
+def test_restoring_a_key_detaches_its_lease_if_it_had_none_in_the_backup():
     present = Entry(key=b"k", value=b"same", lease=8, revision=3)
     assert not matches_backup(Entry(key=b"k", value=b"same"), present)
     assert matches_backup(Entry(key=b"k", value=b"same", lease=7), present)

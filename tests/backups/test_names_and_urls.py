@@ -131,6 +131,6 @@ def test_credentials_that_do_not_match_the_scheme_are_refused() -> None:
         assert "planted" not in str(caught.value)
 
 
-def test_the_repr_of_access_hides_its_secrets() -> None:
+def test_the_repr_of_backup_storage_settings_hides_the_credentials() -> None:
     access = Access(url=TargetUrl.parse("s3://b"), secrets=("key:planted",))
     assert "planted" not in repr(access)

@@ -95,7 +95,7 @@ def store():
 
 
 @pytest.mark.parametrize("at", [None, END, Moment(time=1050), Moment(revision=50)])
-def test_another_owners_backup_is_used_only_when_it_is_named(store, at):
+def test_a_restore_uses_another_frameworks_backup_only_on_explicit_request(store, at):
     [staging] = store.run("staging", 1010, owner="staging")
     for asking in ({"owner": "prod"}, {"origin": origin_of("prod")}):
         with pytest.raises(NoSuchBackup, match=f"{staging.name} .framework staging"):
@@ -110,7 +110,7 @@ def test_another_owners_backup_is_used_only_when_it_is_named(store, at):
         store.plan(at)
 
 
-def test_the_error_for_an_ambiguous_moment_names_the_backup_that_covers_it(store):
+def test_the_error_for_an_ambiguous_restore_time_names_the_backup_that_covers_that_time(store):
     [removed] = store.run("removed", 1000, uninstalled=True)
     store.run("second", 2000)
     store.run("third", 3000)
@@ -142,7 +142,9 @@ LATEST = {
 
 
 @pytest.mark.parametrize("case", LATEST)
-def test_latest_picks_between_two_clusters_backups_by_their_data_or_fails_as_ambiguous(store, case):
+def test_restoring_latest_picks_the_cluster_with_newer_data_or_fails_if_that_is_unclear(
+    store, case
+):
     first, since, moment, second, expected = LATEST[case]
     _, older = store.run("first", 1000, 2, **first)
     [newer] = store.run("second", since, source=moment and store.plan(moment), **second)
@@ -172,7 +174,7 @@ def test_a_cloned_cluster_is_not_restored_with_writes_that_its_source_made_later
             store.plan(moment, origin=origin_of("copy"))
 
 
-def test_the_change_log_is_still_replayed_if_the_backups_that_it_belongs_to_are_missing(store):
+def test_a_restore_replays_the_whole_change_log_even_if_later_snapshots_are_missing(store):
     _, *lost = store.run("prod", 1000, 6)
     del store.backups[1:]
     assert store.restored() == ("prod", 601)
@@ -189,7 +191,7 @@ def test_the_change_log_is_still_replayed_if_the_backups_that_it_belongs_to_are_
 
 
 @pytest.mark.parametrize("busy", [True, False])
-def test_the_number_of_listings_does_not_grow_with_the_history(busy):
+def test_planning_a_restore_needs_no_more_storage_listings_as_backups_accumulate(busy):
     def listed(count):
         store, end = Store(), 1000 + 100 * count
         store.run("prod", 1000, count, busy=busy)

@@ -75,7 +75,7 @@ def test_a_backup_is_kept_if_either_the_count_or_the_age_requires_it() -> None:
 
 
 @pytest.mark.parametrize("apart", [INTERVAL, 10 * INTERVAL])
-def test_extra_backups_do_not_push_out_scheduled_ones(apart: float) -> None:
+def test_unscheduled_backups_do_not_make_scheduled_ones_expire_early(apart: float) -> None:
     scheduled = [manifest(120 + n * apart, number=n) for n in range(49)]
     extra = [manifest(n * 30, number=100 + n) for n in range(4)]
     gone = expired(catalogue(*scheduled, *extra), Keep(count=48), OURS, interval=INTERVAL)
@@ -119,7 +119,7 @@ def test_an_old_unfinished_upload_expires_once_a_newer_backup_exists() -> None:
     assert expired(catalogue(manifest(60.0), unfinished=young), Keep(count=9), OURS) == ()
 
 
-def test_a_change_log_without_a_manifest_is_kept_as_long_as_the_next_backup_is() -> None:
+def test_the_change_log_of_a_lost_backup_expires_together_with_the_next_backup() -> None:
     newest, following, lost = (manifest(DAY * (n + 1), number=n) for n in range(3))
     listed = catalogue(newest, following, unfinished=((lost.name, lost.taken_at),))
     assert expired(listed, Keep(count=2), OURS) == ()
@@ -329,7 +329,7 @@ def test_invalid_retention_rules_are_refused(text: str) -> None:
         Keep.parse(text)
 
 
-def test_keeps_the_last_backups_that_passed_a_drill() -> None:
+def test_the_newest_backups_that_passed_a_test_restore_do_not_expire() -> None:
     """The newest that passed, the newest whose hash was compared, and the newest not known bad."""
     made = [manifest(DAY * (n + 1), number=n) for n in range(6)]
     results = {

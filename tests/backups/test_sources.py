@@ -114,14 +114,14 @@ def choose(known, source, origin, refused=(), living=False):
     return plan_restore(RepositoryView(known), request).base
 
 
-def test_latest_is_the_newest_backup_of_the_requested_origin() -> None:
+def test_restoring_latest_picks_the_newest_backup_of_the_requested_framework() -> None:
     ours, theirs = manifest(1), manifest(2, OTHERS)
     assert choose(catalogue(ours, theirs), Source(), "") == theirs
     assert choose(catalogue(ours, theirs), Source(), OURS) == ours
     assert choose(catalogue(ours, theirs), Source(name=theirs.name), OURS) == theirs
 
 
-def test_latest_is_chosen_by_generation_and_revision_not_by_time() -> None:
+def test_restoring_latest_ranks_backups_by_cluster_generation_and_revision_not_by_time() -> None:
     ahead, more, grown = (
         manifest(50, revision=9),
         manifest(10, revision=51),
@@ -131,7 +131,7 @@ def test_latest_is_chosen_by_generation_and_revision_not_by_time() -> None:
     assert choose(catalogue(ahead, more, grown), Source(), OURS) == grown
 
 
-def test_latest_prefers_a_backup_with_client_writes_to_a_later_one_without_any() -> None:
+def test_restoring_latest_skips_a_newer_backup_of_a_cluster_that_no_client_wrote_to() -> None:
     """Such a cluster was started empty by mistake, or reseeded from an older copy."""
     good, empty = manifest(1, revision=51), manifest(2, OTHERS, revision=1)
     assert choose(catalogue(good, empty), Source(), "") == good
@@ -143,7 +143,7 @@ def test_latest_prefers_a_backup_with_client_writes_to_a_later_one_without_any()
     assert choose(catalogue(good, reseeded, written), Source(), OURS) == written
 
 
-def test_a_broken_manifest_is_skipped_only_for_a_newer_backup() -> None:
+def test_a_backup_with_a_broken_manifest_is_skipped_only_if_a_newer_backup_exists() -> None:
     """The name contains the generation and the epoch, which do not depend on a clock."""
     older, newer = manifest(50, epoch=1), manifest(10, epoch=2, revision=5)
     assert choose(catalogue(newer, broken=(older.name,)), Source(), OURS) == newer
@@ -185,7 +185,7 @@ def test_the_error_says_that_no_backup_exists() -> None:
         choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
 
 
-def test_latest_skips_the_safety_backup_of_a_restore_if_the_cluster_is_running() -> None:
+def test_restoring_latest_over_a_live_cluster_skips_the_automatic_pre_restore_backup() -> None:
     good, before = manifest(1, revision=5), evolve(manifest(2, revision=6), before_restore=True)
     both = catalogue(before, good)
     assert choose(both, Source(), OURS, living=True) == good

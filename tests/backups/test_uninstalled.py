@@ -7,7 +7,7 @@ from etcdmesos.backups.uninstalled import marked_origins, marker_file_name
 FILES = ["20260101T120000Z-aaaaaaaa-g1-e1.json", "20260102T120000Z-bbbbbbbb-g1-e1.json"]
 
 
-def test_a_later_backup_cancels_the_uninstall_marker_even_if_the_clock_went_back():
+def test_a_framework_no_longer_counts_as_uninstalled_once_it_writes_another_backup():
     files = [*FILES, marker_file_name(FILES, "aaaaaaaa")]
     assert marked_origins(files) == {"aaaaaaaa"}
     files.append("20250101T120000Z-aaaaaaaa-g1-e2.json")

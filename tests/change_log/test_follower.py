@@ -220,7 +220,7 @@ def site(tmp_path):
     return made
 
 
-def test_every_write_is_stored_within_the_interval(site):
+def test_every_etcd_write_becomes_restorable_within_the_upload_interval(site):
     written = []
     for _ in range(240):
         site.run(TICK, writes_per_tick=2)
@@ -231,7 +231,7 @@ def test_every_write_is_stored_within_the_interval(site):
     assert site.requests == 0
 
 
-def test_an_idle_cluster_stores_six_empty_segments_an_hour(site):
+def test_an_idle_cluster_adds_about_six_small_change_log_files_an_hour(site):
     site.run(3600)
     assert 6 <= len(site.segments()) <= 7
     assert sum(one.stat().st_size for one in site.segments()) < 2000
@@ -251,7 +251,7 @@ def test_an_exiting_scheduler_stores_its_buffered_changes(site):
     assert site.restorable() == site.etcd.revision
 
 
-def test_a_backup_restores_every_write_without_the_previous_backups_change_log(site):
+def test_deleting_an_older_backups_change_log_leaves_the_newest_writes_restorable(site):
     site.run(10, writes_per_tick=1)
     first, second = site.backups[0], site.back_up()
     site.backups = (first,)
@@ -274,7 +274,7 @@ def test_the_next_scheduler_rereads_changes_that_were_not_stored(site):
     assert site.requests == 0
 
 
-def test_the_log_does_not_call_the_cluster_idle_while_the_watch_catches_up(site):
+def test_no_empty_change_log_file_is_stored_while_the_etcd_watch_is_still_catching_up(site):
     site.run(9, writes_per_tick=1)
     site.run(10)
     before = site.segments()
@@ -299,7 +299,7 @@ def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site)
 
 
 @pytest.mark.parametrize("cause", ["backlog", "compaction"])
-def test_revisions_that_cannot_be_read_lead_to_one_new_backup(site, cause):
+def test_a_new_backup_is_requested_if_missed_revisions_are_compacted_or_too_many(site, cause):
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
     site.write(MAX_BACKLOG_REVISIONS + 1 if cause == "backlog" else 50)
@@ -311,7 +311,7 @@ def test_revisions_that_cannot_be_read_lead_to_one_new_backup(site, cause):
     assert site.follower.phase == "following"
 
 
-def test_a_marked_gap_is_not_mistaken_for_a_missing_segment(site):
+def test_a_restore_stops_before_a_recorded_change_log_gap_instead_of_failing(site):
     """The cluster may be lost before the new backup is complete."""
     site.run(9, writes_per_tick=1)
     site.run(10)
@@ -366,7 +366,7 @@ def test_a_change_log_that_reaches_its_segment_limit_triggers_a_new_backup(site)
     assert site.requests == 1
 
 
-def test_a_short_outage_of_the_target_loses_nothing(site):
+def test_a_short_backup_storage_outage_loses_no_changes(site):
     site.target.gone = True
     site.run(120, writes_per_tick=1)
     assert site.follower.store_failure == "no connection"
@@ -375,7 +375,7 @@ def test_a_short_outage_of_the_target_loses_nothing(site):
     assert (site.restorable(), site.requests) == (site.etcd.revision, 0)
 
 
-def test_memory_is_bounded_while_the_target_is_down_and_keeps_the_newest(tmp_path):
+def test_during_a_storage_outage_the_buffer_stays_bounded_and_keeps_the_newest_changes(tmp_path):
     site = Site(tmp_path, tail_bytes=50_000)
     site.back_up()
     site.run(2)
@@ -436,7 +436,7 @@ def test_segments_are_encrypted_for_the_public_keys(tmp_path):
         site.restorable()
 
 
-def test_segments_for_other_keys_are_not_copied_to_a_new_backup(site):
+def test_a_new_backup_does_not_reuse_change_log_files_from_before_encryption_was_enabled(site):
     first, second = site.backups[0], site.back_up()
     site.backups = (first,)
     site.run(20, writes_per_tick=1)
@@ -461,7 +461,7 @@ def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_
     assert site.plan(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
 
 
-def test_while_a_cluster_is_made_read_only_backups_are_requested_about_every_5_seconds(site):
+def test_a_read_only_cluster_with_changed_etcd_users_requests_a_backup_every_5_seconds(site):
     site.obliges, site.closed_at = False, site.etcd.revision
     site.etcd.users = Users(2, True)
     site.run(60)
@@ -477,7 +477,7 @@ def stored_ttls(site, revision):
 
 
 @pytest.mark.parametrize("writes", [0, 1])
-def test_lease_ttls_that_were_fetched_late_are_restored_from_later_segments(site, writes):
+def test_lease_ttls_are_restorable_even_if_they_were_fetched_long_after_the_write(site, writes):
     """Fetching the TTLs takes 30 s, and continues across a new watch and a new backup."""
     site.etcd.ttls = {lease: 1000 + lease for lease in range(1, 3001)}
     site.write(leases=site.etcd.ttls)
@@ -490,7 +490,7 @@ def test_lease_ttls_that_were_fetched_late_are_restored_from_later_segments(site
     assert len(site.segments()) < 12
 
 
-def test_a_reused_lease_id_has_the_ttl_of_each_grant(site):
+def test_a_reused_lease_id_is_restored_with_the_ttl_that_it_had_at_that_revision(site):
     for ttl in (5, 3600):
         site.etcd.ttls[7] = ttl
         site.write(leases=[7])
@@ -499,7 +499,7 @@ def test_a_reused_lease_id_has_the_ttl_of_each_grant(site):
     assert [stored_ttls(site, 2), stored_ttls(site, 3)] == [{7: 5}, {7: 3600}]
 
 
-def test_a_read_only_clusters_log_is_marked_complete_only_after_lease_ttls_are_stored(site):
+def test_a_read_only_clusters_change_log_is_complete_only_once_lease_ttls_are_stored(site):
     site.write(leases=[7])
     site.closed_at = site.etcd.revision
     site.run(10)

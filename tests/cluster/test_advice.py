@@ -10,13 +10,13 @@ from etcdmesos.cluster.status.findings import FindingKind
 ADVICE = read_advice()
 
 
-def test_every_finding_and_event_is_explained():
+def test_the_advice_file_explains_every_kind_of_status_warning_and_event():
     findings = [name for finding in ADVICE.findings for name in finding.names]
     assert sorted(findings) == sorted(kind.value for kind in FindingKind)
     assert sorted(ADVICE.events) == sorted(kind.value for kind in HistoryKind)
 
 
-def test_advice_names_only_existing_reasons_and_each_only_once():
+def test_the_advice_file_has_no_unknown_or_duplicate_reason_codes():
     names = [*ADVICE.reasons, *(name for finding in ADVICE.findings for name in finding.reasons)]
     assert sorted(names) == sorted({*names} & {str(code) for code in Code})
 

@@ -82,7 +82,7 @@ def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_toke
 @pytest.mark.parametrize(
     ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED, 0, False)]
 )
-def test_status_advises_client_restarts_for_a_day_after_a_reseed_at_a_low_raft_index(
+def test_status_advises_client_restarts_if_old_auth_tokens_may_be_valid_after_a_reseed(
     index: int, hours: int, warned: bool
 ) -> None:
     stage = Stage()

@@ -158,7 +158,7 @@ both_listings = pytest.mark.parametrize("site", ["file", "http"], indirect=True)
 
 
 @both_listings
-def test_an_intact_target_causes_no_backup(site):
+def test_checking_intact_backups_causes_no_warning_and_no_extra_backup(site):
     site.begin()
     site.write(14)
     assert (site.warnings, site.stats["under_way"], site.windows) == ([], None, [(9, 23)])
@@ -179,7 +179,7 @@ def test_a_deleted_backup_is_no_longer_shown_and_is_replaced(site, pattern):
     assert site.windows == [(17, 17)]
 
 
-def test_a_damaged_manifest_is_found_without_the_change_log(site):
+def test_a_damaged_backup_manifest_is_detected_even_if_the_change_log_is_disabled(site):
     site.begin(change_log=0)
     site.back_up()
     site.files("*.json")[-1].write_text("{")
@@ -278,7 +278,7 @@ def test_writes_during_the_first_unencrypted_backup_are_restorable_without_a_key
     assert (site.finding, site.windows) == ("", [(9, site.revision)])
 
 
-def test_a_wrong_private_key_is_reported_without_a_backup(site):
+def test_a_wrong_backup_decryption_key_causes_a_warning_but_no_new_backup(site):
     site.begin()
     site.restart(NEW_KEY)
     site.run(9)
@@ -339,7 +339,7 @@ def test_the_scheduler_stops_replacing_backups_that_keep_disappearing(site):
     assert "snapshot is missing" in site.finding
 
 
-def test_a_failing_target_is_reported_and_nothing_is_forgotten(site):
+def test_unreadable_backup_storage_causes_a_warning_and_known_backups_stay_listed(site):
     site.begin(change_log=0)
     shutil.rmtree(site.root / "backups")
     (site.root / "backups").write_text("not a directory")
@@ -348,7 +348,7 @@ def test_a_failing_target_is_reported_and_nothing_is_forgotten(site):
     assert (site.stats["count"], site.stats["under_way"]) == (1, None)
 
 
-def test_restorable_ranges_shrink_when_an_old_log_is_deleted_or_a_restore_drill_fails(site):
+def test_the_restorable_range_shrinks_if_a_change_log_is_deleted_or_a_test_restore_fails(site):
     site.begin()
     for _ in range(2):
         site.write(1)
@@ -402,7 +402,7 @@ def test_many_old_backups_neither_delay_the_change_log_nor_add_work_while_idle(s
     assert calls_while_idle(site) < 1.2 * young
 
 
-def test_a_former_member_whose_backup_is_lost_keeps_its_data_and_sends_it_again():
+def test_a_former_member_uploads_its_data_again_if_the_backup_of_that_data_disappears():
     stage, story = Stage(), (Path(__file__).parent / "scripts/leftover_makes_room.txt").read_text()
     for directives, _ in list(blocks(story))[1:3]:  # a reseed, and its backups
         stage.play(directives)

@@ -141,7 +141,7 @@ def test_new_members_are_tls_only_once_all_members_have_certificates(stage) -> N
     assert newcomer(certified, evolve(tls, optional=True)) == ("http", True)
 
 
-def test_a_change_of_ca_makes_members_outdated(stage) -> None:
+def test_changing_the_ca_marks_members_as_needing_a_rollout(stage) -> None:
     """A rollout then updates them, even if only the signing CA has changed."""
 
     def outdated_with(*authorities):
@@ -173,7 +173,9 @@ def test_an_external_member_needs_https_if_any_member_is_tls_only(stage) -> None
 
 
 @pytest.mark.parametrize("tls", [TlsSettings(lifetime=DAY), None])
-def test_a_rebuilt_record_knows_which_members_have_certificates(tls) -> None:
+def test_scheduler_state_rebuilt_from_mesos_tasks_shows_which_members_have_certificates(
+    tls,
+) -> None:
     """The cluster is moving to TLS.  A scheduler without a CA contacts members over HTTP."""
     stage, gang = Stage(), "etcd-1 etcd-2 etcd-3"
     stage.settings = make.settings(tls=TlsSettings(lifetime=DAY, optional=True))

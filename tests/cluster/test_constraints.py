@@ -66,7 +66,9 @@ def test_each_operator_admits_the_expected_agents_for_every_field(
     ["UNIQUE", "CLUSTER", "CLUSTER:x", "GROUP_BY", "GROUP_BY:2", "LIKE:.*", "MAX_PER:9"],
 )
 @pytest.mark.parametrize("field", ["@zone", "@region", "rack"])
-def test_only_unlike_admits_an_agent_without_the_field(field: str, asked: str) -> None:
+def test_only_the_unlike_operator_admits_an_agent_that_lacks_the_constrained_field(
+    field: str, asked: str
+) -> None:
     assert not admits(f"{field}:{asked}", agent())
     assert admits(f"{field}:UNLIKE:.*", agent())
 
@@ -80,7 +82,7 @@ def test_an_expression_must_match_the_whole_value() -> None:
     assert admits("hostname:UNLIKE:node", agent("node-1"))
 
 
-def test_members_without_the_field_form_a_group_of_their_own() -> None:
+def test_group_by_counts_members_that_lack_the_attribute_as_a_separate_group() -> None:
     """Such members were recorded by an older version, or placed under other constraints."""
     there = [agent(zone="a"), agent()]
     assert admits("@zone:GROUP_BY:2", agent(zone="a"), *there)
@@ -96,7 +98,7 @@ def test_all_constraints_must_be_met() -> None:
     assert first_violated(constraints, agent("h", zone="z", rack="r1"), []) is None
 
 
-def test_group_by_but_not_unique_is_relaxed_while_more_members_are_to_come() -> None:
+def test_group_by_tolerates_an_imbalance_while_more_members_remain_to_be_placed() -> None:
     """GROUP_BY refuses a zone only until another member is placed; the others refuse for good."""
     there = [agent(zone="a")]
     one = agent(zone="a")

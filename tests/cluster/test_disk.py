@@ -34,7 +34,7 @@ def after(*milliseconds: float | None) -> Disk:
         ([110] * 6 + [2] * 3, False),
     ],
 )
-def test_only_a_lasting_change_of_latency_changes_the_slow_flag(
+def test_a_disk_counts_as_slow_or_recovered_only_after_a_lasting_latency_change(
     milliseconds: list[float | None], slow: bool
 ) -> None:
     assert after(*milliseconds).slow is slow

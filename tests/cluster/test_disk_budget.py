@@ -29,12 +29,12 @@ def test_the_disk_warning_suggests_the_smallest_sufficient_sandbox_limit(options
     assert quota(enough - 4, 0, "256MB", options).warnings()
 
 
-def test_etcd_keeps_fewer_log_files_on_a_small_disk():
+def test_etcd_keeps_fewer_wal_files_on_a_small_disk():
     assert "--max-wals=2" in log_arguments(0, 512 * MEBIBYTE, "3.5.30")
     assert "max-wals" not in str(log_arguments(0, 1024 * MEBIBYTE, "3.5.30"))
 
 
-def test_status_warns_as_soon_as_a_reseed_would_not_fit():
+def test_status_warns_once_a_members_disk_has_too_little_space_for_a_reseed():
     model, now = staged("given healthy")
 
     def warnings(mebibytes):

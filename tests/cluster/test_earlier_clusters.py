@@ -65,13 +65,13 @@ def test_bootstrap_stays_blocked_if_the_next_scheduler_cannot_see_the_earlier_ba
     assert not launches(stage)
 
 
-def test_the_operator_can_restore_without_a_restart():
+def test_a_restore_command_is_accepted_while_old_backups_block_the_bootstrap():
     stage = show(staged())
     assert "answer accepted" in stage.play("restore\ntick 1")
     assert not stage.stored.unended_backups
 
 
-def test_an_older_backup_is_restored_above_the_revisions_of_the_newest():
+def test_restoring_an_older_backup_bumps_the_revision_above_that_of_the_newest_backup():
     stage = show(staged(), revision=REVISION_BUMP + 50)
     stage.play("restore\ntick 1\nchecked 900")
     restore = stage.stored.restore
@@ -86,7 +86,7 @@ def test_the_start_empty_flag_applies_only_if_it_names_the_newest_backup(newest)
     assert marked(stage) == ({EARLIER} if newest == NAME else set())
 
 
-def test_a_failing_target_delays_the_bootstrap_for_a_minute():
+def test_unreadable_backup_storage_delays_the_bootstrap_for_a_minute():
     stage = staged()
     assert "checking_for_backups" in stage.play("outcome failed backed\ntick 59")
     assert not launches(stage)
@@ -112,7 +112,9 @@ def test_uninstalling_a_blocked_scheduler_does_not_mark_the_earlier_cluster_unin
 @pytest.mark.parametrize(
     ("mode", "end"), [("uninstall", "delete the record"), ("forget", "put the record aside")]
 )
-def test_uninstall_and_forget_wait_briefly_to_mark_the_backups_as_uninstalled(mode, end, answer):
+def test_removing_a_cluster_waits_briefly_to_write_an_uninstall_marker_to_backup_storage(
+    mode, end, answer
+):
     stage = staged(f"given healthy\nstart backups=yes run_mode={mode}\nrecord stored")
     assert end not in stage.play("framework-refused Framework has been removed")
     assert marked(stage) == {backed_up.ORIGIN}
@@ -123,7 +125,7 @@ def test_uninstall_and_forget_wait_briefly_to_mark_the_backups_as_uninstalled(mo
     ("source", "name"),
     [(NAME, NAME), (f"/backups/c/{NAME}.db", NAME), (f"s3://b/c/{NAME}", NAME), ("/x/my.db", "")],
 )
-def test_a_manifest_names_its_owner_and_the_restored_backup(source, name):
+def test_a_backup_manifest_names_its_framework_and_the_backup_the_cluster_came_from(source, name):
     stage = staged(
         "given connected backups=yes restore-from=latest\ntick 1\nchecked 100\ntick 0.1\noffers a\n"
         "starting etcd-1 healthy=false\nlent\nfetched etcd-1\ntick 0.1\nrunning etcd-1\n"
@@ -174,12 +176,12 @@ def test_a_new_restore_source_or_the_start_empty_flag_unblocks_the_bootstrap(fla
 
 
 @pytest.mark.parametrize("source", ["", backed_up.name_at(900, "0a0b0c0d")])
-def test_an_old_format_manifest_also_shows_that_the_restore_flag_was_already_used(source):
+def test_the_restore_flag_is_not_reapplied_if_an_old_format_backup_shows_it_was_used(source):
     stage = show(staged(f"given looking backups=yes {EAST}"), restored_from=source)
     assert uses_flag(stage) == (not source)
 
 
-def test_a_restore_is_cancelled_if_a_late_backup_listing_shows_that_it_already_ran():
+def test_a_startup_restore_is_cancelled_once_backups_show_that_its_flag_was_used_before():
     stage = staged("given looking backups=yes restore-from=latest\noutcome failed backed\ntick 61")
     assert "backups_not_read" in stage.play("checked 100\ntick 1")
     assert not launches(stage)

@@ -98,7 +98,7 @@ class Story(Stage):
         return forecast(self.model, self.now).text
 
 
-def test_the_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> None:
+def test_the_ca_expiry_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> None:
     """Their own certificates are renewed at once, but that does not end the warning."""
     story = Story()
     story.take_over()
@@ -114,7 +114,7 @@ def test_the_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> Non
     assert (story.warnings(), story.killed()) == ("", [])
 
 
-def test_a_rollout_goes_by_the_ca_that_a_member_reports_and_not_the_recorded_one() -> None:
+def test_a_member_that_reports_an_old_ca_needs_a_rollout_even_if_launched_with_the_new_ca() -> None:
     """A standby with the old CA may have signed for a member that another scheduler launched."""
     story = Story(tls=NEW)
     story.reports(LASTING)
@@ -123,7 +123,7 @@ def test_a_rollout_goes_by_the_ca_that_a_member_reports_and_not_the_recorded_one
 
 
 @pytest.mark.parametrize("launched_with", [OLD, NEW])
-def test_the_recorded_ca_is_assumed_if_an_executor_never_reports_its_certificates(
+def test_a_member_that_reports_no_certificates_is_assumed_to_have_its_launch_time_ca(
     launched_with,
 ) -> None:
     """Executors of earlier versions ignore DescribeCertificates."""
@@ -272,7 +272,9 @@ def test_members_with_expired_certificates_are_not_restarted_while_paused() -> N
 @pytest.mark.parametrize(
     ("scheduler_ahead", "agents_ahead"), [(0.0, 0.0), (3600.0, 0.0), (DAY, 0.0), (0.0, 3600.0)]
 )
-def test_a_wrong_ca_or_one_wrong_clock_restarts_nothing(scheduler_ahead, agents_ahead) -> None:
+def test_tls_failures_from_a_wrong_ca_or_clock_do_not_make_the_scheduler_restart_members(
+    scheduler_ahead, agents_ahead
+) -> None:
     """Handshakes fail and certificates are rejected, exactly as after an expiry."""
     story = Story()
     story.take_over(wall_clock=scheduler_ahead)

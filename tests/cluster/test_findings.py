@@ -54,7 +54,7 @@ def found(story: str) -> list[tuple[FindingKind, str]]:
         (f"{ALL} corrupt=etcd-9\ntick 3", FindingKind.CORRUPT, ""),
     ],
 )
-def test_each_fault_causes_exactly_its_own_finding(
+def test_each_fault_causes_exactly_one_matching_status_warning(
     trouble: str, kind: FindingKind, member: str
 ) -> None:
     assert found(f"given healthy\n{trouble}") == [(kind, member)]
@@ -101,7 +101,7 @@ def test_a_healthy_cluster_has_no_findings() -> None:
     assert found("given healthy\ntick 3600") == []
 
 
-def test_a_member_with_too_much_apply_lag_is_a_finding() -> None:
+def test_status_warns_of_a_member_whose_applied_index_lags_too_far() -> None:
     """The member makes progress, but lags more than etcd itself tolerates."""
     model, now = staged("given healthy\ntick 10")
     latest = model.member_view("etcd-2").latest
@@ -132,7 +132,7 @@ def test_the_advice_for_a_small_quota_names_the_matching_disk_flag(
         )
 
 
-def test_the_stuck_timer_restarts_when_a_silent_member_returns() -> None:
+def test_a_member_that_was_unreachable_gets_a_grace_period_before_it_is_reported_as_stuck() -> None:
     silent = "given healthy\netcd etcd-1 etcd-3 stuck=etcd-2\ntick 40"
     back = f"{silent}\n{ALL} stuck=etcd-2"
     assert found(f"{back}\ntick 5") == []

@@ -33,14 +33,14 @@ def played(*lines: str) -> Stage:
     return stage
 
 
-def test_a_planner_that_creates_a_destructive_command_fails_the_check() -> None:
+def test_the_lint_check_finds_code_that_creates_commands_to_kill_or_stop_members() -> None:
     """The check also sees through import aliases."""
     created_in = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))["created_in"]
     source = "from x import Kill as End\nEnd()\norders.Hold()\nisinstance(one, Shutdown)\n"
     assert list(created_in(source)) == [(2, "Kill"), (3, "Hold")]
 
 
-def test_the_source_check_flags_code_that_drops_former_members_data_or_disarms_alarms() -> None:
+def test_the_lint_check_finds_code_that_drops_former_members_data_or_disarms_alarms() -> None:
     checks = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))
     source = "x.update_record(leftovers=kept[-14:])\nevolve(x, released=True)\nc.DisarmAlarm()\n"
     assert list(checks["set_in"](source)) == [(1, "leftovers"), (2, "released")]
@@ -98,7 +98,7 @@ def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
         check_invariants(stage.model, Step(model=stage.model, commands=kills))
 
 
-def test_the_backup_that_undoes_a_restore_is_not_deleted() -> None:
+def test_retention_never_deletes_the_backup_needed_to_undo_a_restore() -> None:
     """It is kept although it has expired under -backup-keep."""
     stage = played("given healthy backups=yes keep=1")
     undoing, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)

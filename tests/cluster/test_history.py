@@ -69,7 +69,7 @@ def test_a_change_of_health_is_logged_although_the_task_state_is_the_same() -> N
     assert told(ails, after) == [(HistoryKind.TASK, "etcd-1-1 is TASK_RUNNING, unhealthy", True)]
 
 
-def test_leadership_master_and_record_events_are_logged() -> None:
+def test_scheduler_elections_master_disconnects_and_unreadable_state_are_logged() -> None:
     lost = told(e.Disconnected(reason="the master went silent"))
     assert lost == [(HistoryKind.MASTER, "disconnected: the master went silent", True)]
     other = told(e.LeaderSeen(holder="node-2"))
@@ -86,7 +86,7 @@ def test_failed_commands_are_logged_except_for_probes() -> None:
     assert unknown == [(HistoryKind.FAILURE, "Teardown has an unknown result: no answer", True)]
 
 
-def test_membership_changes_in_the_record_are_logged() -> None:
+def test_the_start_and_end_of_a_members_removal_are_logged() -> None:
     one = make.member(1, "a")
     begun = MembershipChange(kind=ChangeKind.REMOVE, member=one.name, id="a1", generation=1)
     before = evolve(START.record, members=(one,))
@@ -100,7 +100,7 @@ def test_membership_changes_in_the_record_are_logged() -> None:
     assert told_of_records(over, over) == []
 
 
-def test_a_change_of_phase_says_why() -> None:
+def test_a_change_of_cluster_phase_is_logged_with_its_reason() -> None:
     after = evolve(START, phase="lost")
     step: Taken[Model, Record] = Taken(model=after)
     [only] = history_of(e.TimerFired(), START, step, 1.0)

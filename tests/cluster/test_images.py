@@ -47,7 +47,7 @@ def test_a_failed_member_first_restarts_in_the_image_that_it_had():
     assert after_failure(stage, "etcd-1-2") == Container(image="new", mounts=mounts)
 
 
-def test_a_rebuilt_record_learns_the_work_directory_from_a_failed_task():
+def test_the_scheduler_learns_an_agents_unknown_work_directory_from_a_failed_task():
     stage = cluster(RUN)
     assert after_failure(stage, "etcd-1-1").mounts == ()
     failed_in = f"/mesos/{FRAMEWORK}/executors/etcd-1-2/runs/c"
@@ -56,7 +56,7 @@ def test_a_rebuilt_record_learns_the_work_directory_from_a_failed_task():
 
 
 @pytest.mark.parametrize("work_dir", ["/", "/mesos/", "/srv/slaves/1/"])
-def test_an_agent_with_a_new_id_mounts_all_sandboxes(work_dir):
+def test_a_restarted_members_container_mounts_all_sandboxes_if_the_agent_id_changed(work_dir):
     assert mounts_for_old_sandbox(work_dir + RUN, "other", "fw-1") == (f"{work_dir}slaves",)
 
 

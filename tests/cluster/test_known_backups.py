@@ -39,13 +39,13 @@ def restarted(flags="", **settings):
 
 
 @pytest.mark.parametrize("listed", ["", "7200"])
-def test_the_proven_reseed_policy_waits_until_a_missing_backup_is_listed_again(listed):
+def test_a_reseed_under_the_strict_policy_waits_until_a_missing_backup_reappears(listed):
     stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"{LOSE_QUORUM}\ncatalogue {listed}\ntick 600")
     assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD}")
 
 
-def test_the_operator_can_reseed_without_the_backups():
+def test_a_manual_reseed_does_not_wait_for_missing_backups():
     stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"catalogue\n{LOSE_QUORUM}")
     assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD}")
@@ -57,20 +57,20 @@ def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_time
     assert "waiting_for_seed" in stage.play("tick 11")
 
 
-def test_a_backup_that_vanishes_during_an_outage_is_still_known_to_be_newer():
+def test_a_reseed_still_expects_a_vanished_backup_that_has_more_writes_than_the_survivor():
     stage = restarted()
     assert "backup_newer" in stage.play(f"catalogue 60@150\n{LOSE_QUORUM}\ncatalogue\n{HOLD}")
     assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
 
 
-def test_a_reseed_waits_if_mounting_the_target_hides_a_backup_written_while_unmounted():
+def test_a_reseed_waits_if_a_storage_mount_hides_the_newest_backup():
     stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
     assert "may not be mounted" in stage.play("tick 1\ncatalogue\nfindings")
     stage.play("tick 1\nbackup opened\nbackup sent revision=200\nbackup counted")
     assert "backups_unreadable" in stage.play(f"{RESTART}\ncatalogue 60@150\n{LOSE_QUORUM}")
 
 
-def test_an_automatic_restore_takes_no_older_backup():
+def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():
     stage = restarted("restore-policy=auto older=yes")
     assert "backups_missing" in stage.play("catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\ntick 600")
     assert stage.stored.restore is None
@@ -78,7 +78,7 @@ def test_an_automatic_restore_takes_no_older_backup():
     assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
 
 
-def test_the_operator_can_name_an_older_backup():
+def test_a_manual_restore_of_an_older_backup_does_not_require_the_missing_newest_one():
     stage = restarted()
     stage.play(f"catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\nrestore {backed_up.name_at(7200)}")
     stage.play("tick 1")
@@ -105,7 +105,7 @@ def rebuilt():
     return stage
 
 
-def test_a_rebuilt_record_inherits_safety_settings_from_backups_until_they_are_waived():
+def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backups():
     stage = rebuilt()
     history = [(UNPROTECTED, 0.0), *[(STRICT, 0.0)] * 5]
     list_backups(stage, *history)
@@ -117,14 +117,14 @@ def test_a_rebuilt_record_inherits_safety_settings_from_backups_until_they_are_w
     assert expired_backups(stage.model)
 
 
-def test_safety_settings_that_the_operator_waived_stay_off_after_the_record_is_rebuilt():
+def test_safety_settings_that_the_operator_turned_off_are_not_recovered_from_old_backups():
     stage = rebuilt()
     list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
     assert not missing_flags(stage.model)
 
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
-def test_after_a_record_rebuild_no_reseed_starts_until_the_backups_policy_is_read(answer):
+def test_a_scheduler_that_lost_its_state_reads_the_backups_settings_before_any_reseed(answer):
     stage = rebuilt()
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
     list_backups(stage, (UNPROTECTED, 0.0))
@@ -139,7 +139,7 @@ def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_o
     assert stage.stored.reseed.stage.value == "releasing"
 
 
-def test_an_encrypted_cluster_adopts_no_further_public_key_from_backup_manifests():
+def test_a_backup_manifest_cannot_add_an_encryption_key_if_the_cluster_already_has_one():
     stage = restarted()
     list_backups(stage, (STRICT, 0.0))
     list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
@@ -147,7 +147,7 @@ def test_an_encrypted_cluster_adopts_no_further_public_key_from_backup_manifests
 
 
 @pytest.mark.parametrize("owner", [OURS, "production"])
-def test_a_restored_cluster_inherits_keys_only_from_the_same_framework_name(owner):
+def test_a_restore_inherits_backup_encryption_keys_only_from_a_framework_of_the_same_name(owner):
     stage = staged("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
     list_backups(stage, (STRICT, 0.0), origin=EARLIER, owner=owner)
     record = stage.model.record

@@ -46,11 +46,13 @@ def played(story: str) -> Stage:
         ("etcd leader=none", []),
     ],
 )
-def test_silent_agents_are_suggested_only_with_a_survivor_but_no_quorum(story, suggested):
+def test_status_suggests_marking_agents_gone_only_if_quorum_is_lost_and_a_member_survives(
+    story, suggested
+):
     assert agents(played(story)) == suggested
 
 
-def test_an_agent_on_which_another_member_responds_is_not_suggested():
+def test_status_does_not_suggest_marking_an_agent_gone_if_a_member_on_it_responds():
     stage = played(TWO_SILENT)
     record = stage.model.record
     survivor = evolve(record.member("etcd-3"), agent_id="b")

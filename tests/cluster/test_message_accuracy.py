@@ -76,6 +76,6 @@ def test_status_explains_why_it_says_writable_when_no_member_is_up():
     )
 
 
-def test_data_on_a_volume_is_located_by_the_volume():
+def test_status_names_the_host_and_volume_that_hold_a_failed_members_data():
     story = "given healthy role=etcd volume=4000\nfailed etcd-1 etcd-2 etcd-3\netcd\ntick 400"
     assert "etcd-1 on host-a in the volume etcd-1.fw-1;" in why(*staged(story))

@@ -86,11 +86,11 @@ def test_a_rollout_counts_the_members_that_are_done():
 
 
 @pytest.mark.parametrize("script", ["heal_one_of_three", "rollout", "restart_leader"])
-def test_the_number_of_steps_stays_the_same(script):
+def test_the_total_number_of_progress_steps_stays_constant_during_an_operation(script):
     assert len({len(one.steps) for one in progress_in(script) if one is not None}) == 1
 
 
-def test_a_paused_rollout_keeps_its_steps():
+def test_status_still_shows_the_current_step_of_a_paused_rollout():
     stage = Stage()
     stage.play("given healthy\nstart cpus=0.5\nrecord stored\nsubscribed fw-1\nstate")
     stage.play("running etcd-1 etcd-2 etcd-3 reconciled sandbox=/s\ntick 3\nrollout start\ntick 11")
@@ -98,7 +98,7 @@ def test_a_paused_rollout_keeps_its_steps():
     assert str(progress_of(stage.model, stage.now)) == "rollout, step 1 of 3: update etcd-2"
 
 
-def test_a_move_out_names_the_member_that_leaves_and_the_one_that_joins():
+def test_the_progress_of_a_migration_off_mesos_names_the_member_being_replaced():
     stage = Stage()
     said = stage.play("given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 10")
     assert "etcd-3, etcd-2, etcd-1" in said

@@ -78,7 +78,7 @@ def test_no_takeover_loses_a_protection_and_an_acknowledgement_starts_afresh(sch
         assert step.save.protections == after(schedulers[-1]).record.protections
 
 
-def test_only_a_record_with_safety_settings_is_written_with_schema_6():
+def test_scheduler_state_is_saved_with_schema_6_only_if_it_has_safety_settings():
     example = (Path(__file__).parents[1] / "data/records/schema-6.json").read_bytes()
     assert json.loads(encode(decode(example))) == json.loads(example)
     assert json.loads(encode(after({}).record))["schema"] == 4

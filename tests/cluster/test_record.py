@@ -304,7 +304,7 @@ RESTORED_OF_87AFA97 = (
 )
 
 
-def test_the_previous_release_can_read_a_record_without_new_features() -> None:
+def test_the_previous_release_can_read_scheduler_state_that_uses_no_new_features() -> None:
     """Schedulers refuse unknown fields, and an operator may have to downgrade."""
     released = json.loads((EXAMPLES.parent.parent / "released" / "87afa97.json").read_text())
     kinds = released["etcdmesos.cluster.state.record"]

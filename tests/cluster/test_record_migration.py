@@ -49,7 +49,7 @@ def test_values_that_the_old_schema_packed_into_other_fields_get_their_own_field
     )
 
 
-def test_the_api_reports_an_old_record_as_before():
+def test_migrating_scheduler_state_from_schema_4_does_not_change_the_reported_stats():
     stage = Stage()
     stage.play("given healthy")
     model = evolve(stage.model, record=decode(PACKED))
@@ -112,7 +112,7 @@ def test_a_record_that_schema_4_would_misread_has_schema_5(fields):
 
 
 @pytest.mark.parametrize("why", ["a (point in time)", "a; warning: b", "a; skipped: b c"])
-def test_the_text_of_a_restores_reason_changes_no_decision(why):
+def test_the_free_text_reason_of_a_saved_restore_is_never_parsed_for_its_details(why):
     plain = evolve(RESTORED, why="REASON", by_operator=False, before="undo")
     [loaded] = decode(encode(evolve(EMPTY, restores=(evolve(plain, why=why),)))).restores
     assert earlier_restore([loaded], loaded.source, 0) is loaded
@@ -121,7 +121,7 @@ def test_the_text_of_a_restores_reason_changes_no_decision(why):
     assert earlier_restore([point_in_time], loaded.source, 0) is None
 
 
-def test_an_unknown_extension_survives_a_load_and_a_save():
+def test_unknown_extension_fields_in_scheduler_state_survive_a_load_and_a_save():
     stored = {**json.loads(UNPACKED), "extensions": {"later": {"a": [1, 2.5, None, True, "b", {}]}}}
     assert json.loads(encode(decode(json.dumps(stored).encode()))) == stored
     assert "extensions" not in json.loads(encode(EMPTY))

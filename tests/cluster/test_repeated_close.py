@@ -30,7 +30,7 @@ def target_after_close(stage: Stage) -> str:
         pytest.param("etcd", 1, id="no member answers"),
     ],
 )
-def test_the_close_command_waits_until_the_backups_have_the_current_etcd_users(
+def test_making_a_cluster_read_only_again_waits_until_current_etcd_users_are_backed_up(
     before: str, users: int
 ) -> None:
     stage = Stage()

@@ -29,7 +29,7 @@ def listings(stage: Stage) -> list[c.ListSandbox]:
     return [command for command in stage.asked if isinstance(command, c.ListSandbox)]
 
 
-def test_a_member_without_data_is_removed_without_a_launch():
+def test_a_failed_member_whose_sandbox_has_no_data_is_removed_instead_of_relaunched():
     stage = after_exit()
     stage.play("offers c\nsandbox etcd-3 stderr stdout")
     assert listings(stage) == [c.ListSandbox(task_id="etcd-3-1", agent_id="c", path="/s")]

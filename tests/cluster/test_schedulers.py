@@ -16,7 +16,7 @@ def news(stage, directive):
     return [(entry.text, entry.warning) for entry in scheduler_history(before, stage.model)]
 
 
-def test_the_loss_of_the_last_standby_is_a_warning_but_an_unknown_list_is_not():
+def test_a_warning_is_logged_only_when_the_last_standby_scheduler_is_known_to_be_gone():
     stage = Stage()
     stage.play("given healthy\nschedulers a b c")
     assert news(stage, "schedulers") == news(stage, "schedulers a b c") == []

@@ -109,14 +109,14 @@ def test_leadership_does_not_keep_moving_if_the_load_makes_every_leader_slow():
     assert cluster.members_with("leaving") == []
 
 
-def test_a_recent_transfer_does_not_delay_the_response_to_a_new_failure():
+def test_a_slow_etcd_leader_loses_leadership_even_right_after_a_manual_leader_transfer():
     cluster = Cluster.healthy()
     cluster.play("move-leader etcd-2\noutcome done transfer")
     log = cluster.suffer("leader=etcd-2 term=3 delay-etcd-2=200", 35)
     assert actions(log) == ["transfer leadership to etcd-1"]
 
 
-def test_a_slow_follower_loses_its_clients_until_it_recovers():
+def test_clients_are_drained_from_a_slow_follower_until_it_recovers():
     cluster = Cluster.healthy()
     assert actions(cluster.suffer("delay-etcd-2=200", 30)) == []
     assert cluster.members_with("draining") == cluster.members_with("slow") == ["etcd-2"]
@@ -136,7 +136,9 @@ def test_a_slow_follower_loses_its_clients_until_it_recovers():
         pytest.param("", 70, [], id="the scheduler is cut off"),
     ],
 )
-def test_a_short_silence_does_not_count_as_a_recovery(answers, seconds, leaving):
+def test_a_brief_gap_in_probe_responses_does_not_delay_replacing_a_slow_member(
+    answers, seconds, leaving
+):
     cluster = Cluster.healthy()
     cluster.suffer("delay-etcd-2=200", 200)
     cluster.play(f"etcd {answers}\ntick {seconds}")

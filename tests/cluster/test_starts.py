@@ -85,7 +85,7 @@ def test_a_reconciliation_update_does_not_hide_why_a_member_fails_to_start() -> 
     assert f"etcd-1 is starting: {UNKNOWN_FLAG}" in says(stage)
 
 
-def test_after_a_minute_without_a_known_cause_the_likely_ones_are_named() -> None:
+def test_status_suggests_likely_causes_once_a_member_has_been_starting_for_a_minute() -> None:
     stage = launched()
     stage.play("starting etcd-1 etcd-2\ntick 50")
     assert "logs" not in says(stage)

@@ -87,7 +87,7 @@ def test_the_volume_of_a_member_that_was_replaced_is_destroyed() -> None:
     assert destroyed(left, 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
+def test_scheduler_state_stays_small_despite_thousands_of_volumes_on_lost_machines() -> None:
     """A znode holds at most 1 MB.  A forgotten volume is tracked again once it is offered."""
     now = record(1, 3)
     for number in range(1, 4001):
@@ -123,7 +123,7 @@ def test_a_retained_volume_is_destroyed_after_a_day_or_on_uninstall() -> None:
     assert destroyed(evolve(left, uninstalling=True), 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_a_destroyed_volume_is_forgotten_without_another_offer() -> None:
+def test_a_volume_counts_as_destroyed_if_mesos_does_not_offer_it_again_after_the_request() -> None:
     """An agent with nothing left to offer would keep an uninstall waiting."""
     left = leaving(record(1, 3), 2)
     asked = evolve(left, volumes_left=tuple(evolve(v, asked=10.0) for v in left.volumes_left))
@@ -179,7 +179,7 @@ def history(stage: StageWithHistory) -> list[str]:
     return [entry.event.text for entry in stage.events.since(None)[0]]
 
 
-def test_the_volume_on_an_agent_that_was_marked_gone_is_named() -> None:
+def test_a_volume_left_on_an_agent_that_was_marked_gone_is_logged_once() -> None:
     """It is logged once, when the scheduler stops tracking it."""
     stage = on_volumes()
     stage.play("etcd etcd-1 etcd-3\ngone_by_operator etcd-2\ntick 8\noutcome done remove etcd-2")
@@ -188,7 +188,7 @@ def test_the_volume_on_an_agent_that_was_marked_gone_is_named() -> None:
     assert line.startswith("volume etcd-2.fw-1 on host-b was not destroyed")
 
 
-def test_an_uninstall_waits_for_hosts_that_may_be_back_under_another_id() -> None:
+def test_an_uninstall_waits_briefly_for_gone_agents_to_return_and_offer_their_volumes() -> None:
     """Such a host offers the old agent's volume, which the framework cannot destroy after its
     teardown."""
     stage = on_volumes()
@@ -246,7 +246,7 @@ def test_status_says_whose_reservations_leave_too_little_room() -> None:
     assert "excluded=1 agent excluded by what framework fw has reserved" in stage.lines[-1]
 
 
-def test_a_restore_that_lacks_room_frees_the_volumes_whose_data_is_gone() -> None:
+def test_a_restore_that_lacks_disk_space_releases_only_volumes_that_have_no_etcd_data() -> None:
     """Otherwise a lost cluster could not be restored on agents with room for only one volume.
 
     The backup is verified first, because an operator might still salvage something.  Volumes with

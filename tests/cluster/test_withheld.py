@@ -26,7 +26,7 @@ def test_status_says_why_an_agent_is_not_offered() -> None:
     assert stage.lines[-1] == f"why: waiting_for_offers(placed=1, size=3, excluded={one})"
 
 
-def test_status_says_when_a_quota_keeps_a_new_cluster_on_one_agent() -> None:
+def test_status_says_when_the_mesos_role_quota_blocks_the_offers_needed_to_bootstrap() -> None:
     """The bootstrap would wait forever.  A quota that is large enough is not blamed."""
     for left, blamed in ((4.0, True), (6.0, False)):
         stage = Stage()
@@ -49,7 +49,7 @@ def lacks_a_member() -> Stage:
     return stage
 
 
-def test_a_running_cluster_without_offers_reads_the_masters_state() -> None:
+def test_the_scheduler_reads_the_masters_state_to_explain_why_it_gets_no_offers() -> None:
     """Agents may have been drained since the start.  The state is large, so reads are rare."""
     stage = lacks_a_member()
     read = "read the master's state"

@@ -87,7 +87,7 @@ def test_a_cancel_stops_only_the_backup_that_it_names() -> None:
     assert (last(world).sending, last(world).reason) == (Sending.FAILED, "it was cancelled")
 
 
-def test_cancelling_a_finished_backup_leaves_it_sent() -> None:
+def test_a_backup_cancelled_after_its_upload_is_still_reported_as_uploaded() -> None:
     world = serving()
     world.order(backup())
     world.settle()

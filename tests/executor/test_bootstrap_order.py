@@ -44,7 +44,9 @@ def first_start(world: World, spec: MemberSpec) -> StartEtcd:
         ("etcd-3", AwaitedPeer(url=URLS["etcd-2"], seconds=2 * BOOTSTRAP_WAIT)),
     ],
 )
-def test_each_member_waits_for_the_one_before_it(name: str, after: AwaitedPeer | None) -> None:
+def test_each_member_of_a_new_cluster_starts_etcd_after_the_previous_member(
+    name: str, after: AwaitedPeer | None
+) -> None:
     assert first_start(World(), evolve(THIRD, name=name)).after == after
 
 
@@ -53,7 +55,7 @@ def test_each_member_waits_for_the_one_before_it(name: str, after: AwaitedPeer |
     [evolve(THIRD, initial_cluster_state="existing"), evolve(THIRD, data_from="/earlier")],
     ids=["joins", "has data"],
 )
-def test_a_member_that_does_not_bootstrap_does_not_wait(spec: MemberSpec) -> None:
+def test_outside_a_bootstrap_etcd_starts_without_waiting_for_a_peer(spec: MemberSpec) -> None:
     assert first_start(World(), spec).after is None
 
 

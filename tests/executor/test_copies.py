@@ -28,7 +28,7 @@ DESCRIBE = DescribeCopy(task_id=TASK, epoch=99)
 @pytest.mark.parametrize(
     "phase", sorted(set(WORLDS) - {"waiting", "preparing", "seeding", "ended"})
 )
-def test_a_data_query_with_any_scheduler_epoch_is_answered_without_saving_that_epoch(
+def test_the_executor_describes_its_etcd_data_to_any_scheduler_without_changing_state(
     phase: str, epoch: int
 ) -> None:
     """A scheduler with an old record has a low epoch, and needs the answer most."""
@@ -53,7 +53,7 @@ def test_a_data_query_with_any_scheduler_epoch_is_answered_without_saving_that_e
 
 
 @pytest.mark.parametrize(("phase", "move"), [("preparing", Prepare), ("seeding", RestoreSeed)])
-def test_a_data_query_is_answered_only_after_the_data_directory_has_finished_moving(
+def test_the_executor_describes_its_etcd_data_only_after_a_directory_move_has_finished(
     phase: str, move: type[Prepare | RestoreSeed]
 ) -> None:
     """The data directory is empty for a moment, which must not be reported as missing data."""
@@ -75,7 +75,7 @@ def test_the_data_directory_is_read_again_if_a_reseed_began_during_the_read() ->
     assert [report.cluster_id for report in world.copy_reports] == [CLUSTER_ID]
 
 
-def test_a_data_query_reports_no_data_if_the_tasks_launch_was_refused() -> None:
+def test_the_executor_reports_having_no_etcd_data_after_an_invalid_task_launch() -> None:
     world = World()
     world.boot()
     world.feed(ev.TaskLaunched(task_id=TASK, data=b"{", task_info="{}"))

@@ -312,7 +312,9 @@ def test_etcd_inherits_neither_proxy_variables_nor_the_agent_token(daemon: Daemo
     assert daemon.agent.token not in variables + written
 
 
-def test_a_refused_update_is_not_listed_when_resubscribing(daemon: Daemon) -> None:
+def test_a_status_update_that_the_agent_rejected_is_not_resent_when_resubscribing(
+    daemon: Daemon,
+) -> None:
     """An invalid update in SUBSCRIBE would crash the agent after each of its restarts."""
     daemon.agent.refuses_updates = (400, "Failed to validate Executor::Call: Not a valid UUID")
     daemon.start()
@@ -337,7 +339,9 @@ def test_core_dumps_are_disabled_for_the_executor_and_etcd(daemon: Daemon) -> No
         assert resource.prlimit(pid, resource.RLIMIT_CORE)[0] == 0
 
 
-def test_the_logs_and_the_epoch_are_written_to_the_sandbox(daemon: Daemon) -> None:
+def test_the_executor_writes_its_log_etcds_log_and_its_state_file_to_the_sandbox(
+    daemon: Daemon,
+) -> None:
     daemon.run()
     # A step is logged once its commands are released: the agent may hear of it first.
     log = daemon.sandbox / "executor.log"

@@ -29,7 +29,7 @@ def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original
     assert set(world.sandbox.snapshots) == {own.path, made.path}
 
 
-def test_reports_omit_the_extended_field_outside_a_reseed_so_old_schedulers_can_read_them() -> None:
+def test_reports_omit_the_replayed_snapshot_field_when_there_is_no_such_snapshot() -> None:
     assert b'"extended"' not in encode(held().report)
     for order in (release(), hold(3)):
         world = extended()

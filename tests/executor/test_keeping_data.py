@@ -151,7 +151,7 @@ def test_a_removed_member_stays_down_until_the_scheduler_kills_it(wait_status: i
     assert last(world)[0] == "TASK_KILLED"
 
 
-def test_fails_the_task_if_the_only_data_is_gone() -> None:
+def test_the_task_fails_permanently_if_etcd_crashes_and_its_data_is_gone() -> None:
     world = serving()
     crash_loop(world, 1, data_kept=False)
     assert last(world) == ("TASK_FAILED", "the member's data is gone")
@@ -174,7 +174,7 @@ def test_the_original_data_is_kept_if_a_reseeded_member_loses_its_new_data() -> 
     assert world.told[-1] == ("TASK_RUNNING", True)
 
 
-def test_a_member_that_is_down_outlives_any_absence_of_its_agent() -> None:
+def test_an_executor_with_a_stopped_etcd_keeps_running_past_the_agent_recovery_timeout() -> None:
     """An agent on a full disk may be down for as long as etcd is."""
     world = held()
     world.disconnect()
@@ -185,7 +185,7 @@ def test_a_member_that_is_down_outlives_any_absence_of_its_agent() -> None:
     assert world.model.phase == "held"
 
 
-def test_subscribes_and_restarts_etcd_while_the_record_cannot_be_saved() -> None:
+def test_the_executor_resubscribes_and_restarts_etcd_even_if_it_cannot_save_its_state() -> None:
     """A restarted agent kills an executor that does not subscribe within two seconds."""
     world = serving()
     order = CheckLog(task_id=TASK, epoch=SPEC.epoch + 1)
@@ -204,7 +204,7 @@ def test_subscribes_and_restarts_etcd_while_the_record_cannot_be_saved() -> None
     assert world.saved[-1].epoch == order.epoch
 
 
-def test_a_failed_save_does_not_fail_the_task_while_data_is_taken_over() -> None:
+def test_a_task_that_inherits_etcd_data_starts_despite_a_failed_state_file_write() -> None:
     world = World()
     world.boot()
     world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))

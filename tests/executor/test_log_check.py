@@ -80,7 +80,7 @@ def test_the_v2_store_is_searched_only_on_request_and_not_by_a_plain_wal_check()
 @pytest.mark.parametrize(
     ("path", "body"), [("keys/old", b"value=1"), ("auth/roles/old", b'{"role": "old"}')]
 )
-def test_v2_data_is_found_in_the_log_and_in_a_snapshot(
+def test_etcd_v2_data_is_detected_in_the_wal_and_in_a_raft_snapshot(
     version: str, path: str, body: bytes, tmp_path: Path
 ) -> None:
     """The members' own entries in the v2 store do not count."""

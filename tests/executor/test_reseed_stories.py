@@ -120,7 +120,7 @@ def test_a_stop_command_that_cannot_be_saved_fails_and_leaves_etcd_running() -> 
     assert world.model.phase == "held"
 
 
-def test_a_stop_command_that_cannot_be_saved_does_not_cancel_an_earlier_stop() -> None:
+def test_a_hung_etcd_is_still_killed_and_restarted_if_saving_a_later_stop_command_fails() -> None:
     """etcd hangs after SIGTERM, so it must still be killed and restarted."""
     world = surviving()
     for order in (hold(2), release(2)):
@@ -344,7 +344,7 @@ def test_a_failed_snapshot_of_copied_data_is_reported_and_etcd_stays_stopped() -
     assert (report.standing, report.failed) == (ExecutorState.HELD, "measure")
 
 
-def test_a_resume_command_stops_the_temporary_etcd_before_starting_the_real_one() -> None:
+def test_cancelling_a_reseed_stops_the_snapshot_job_before_restarting_etcd() -> None:
     """Two etcd processes must never run at once."""
     world = surviving()
     world.order(hold())
@@ -553,14 +553,14 @@ def test_a_kill_ends_the_task_in_every_reseed_phase(phase: str) -> None:
 # Invariants, which are checked independently of the plans
 
 
-def test_starting_an_etcd_that_must_stay_stopped_breaks_an_invariant() -> None:
+def test_the_invariant_check_rejects_starting_etcd_while_it_must_stay_stopped() -> None:
     world = held()
     start = StartEtcd(run=2, arguments=())
     with pytest.raises(InvariantBroken, match="while the member is held"):
         check(world.model, Step(model=world.model, commands=(start,)))
 
 
-def test_restoring_the_wrong_snapshot_or_generation_breaks_an_invariant() -> None:
+def test_the_invariant_check_rejects_restoring_the_wrong_snapshot_or_cluster_generation() -> None:
     world = held()
     world.order(seed(world))
     (restore,) = world.of(RestoreSeed)

@@ -190,7 +190,7 @@ def test_a_kill_during_the_download_ends_the_task() -> None:
     assert world.exit is not None
 
 
-def test_starting_a_restoring_member_empty_breaks_an_invariant() -> None:
+def test_the_invariant_check_rejects_starting_etcd_before_its_backup_is_restored() -> None:
     world = waiting()
     model = evolve(world.model.reseed, released=True)
     before = world.model

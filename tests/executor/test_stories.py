@@ -195,7 +195,7 @@ def test_a_member_whose_data_is_gone_is_never_started() -> None:
     assert world.model.etcd.run == 0
 
 
-def test_etcd_is_not_started_if_the_epoch_cannot_be_saved() -> None:
+def test_the_task_fails_without_starting_etcd_if_the_executor_cannot_save_its_state() -> None:
     world = World()
     world.boot()
     world.feed(launched())
@@ -245,7 +245,7 @@ def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
     ]
 
 
-def test_loading_is_reported_after_a_crash_but_not_after_leader_loss() -> None:
+def test_task_status_says_etcd_is_loading_data_after_a_crash_but_not_after_leader_loss() -> None:
     """The scheduler waits longer for a member that is loading its data."""
     world = World()
     world.serve()
@@ -597,7 +597,7 @@ def test_the_executor_stops_an_unresponsive_etcd_if_the_agent_keeps_rejecting_it
     assert world.exit is not None
 
 
-def test_an_agent_that_refuses_after_the_recovery_timeout_is_quoted_in_the_log() -> None:
+def test_the_executor_logs_the_agents_rejection_and_stops_after_the_recovery_timeout() -> None:
     """Its first answer stops the executor at once, so there is only one line for both."""
     world = World()
     world.serve()

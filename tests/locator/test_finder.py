@@ -116,14 +116,16 @@ def test_admin_urls_work_without_the_master():
 
 
 @pytest.mark.parametrize(("wanted", "result"), [("etcd-c", ID), ("production", None)])
-def test_admin_urls_select_the_framework_only_if_no_name_is_configured(wanted, result):
+def test_the_finder_takes_the_framework_name_from_the_scheduler_unless_one_is_configured(
+    wanted, result
+):
     site = Site((ADMIN_URL,), wanted)
     site.listed["name"] = "custom"
     site.announce(ID, 1, 2, 3, framework_name="custom")
     assert site.clusters_found() == [result]
 
 
-def test_admin_urls_select_no_other_framework_while_the_master_recovers():
+def test_the_finder_does_not_switch_frameworks_while_the_mesos_master_recovers():
     site = Site((ADMIN_URL,))
     site.listed["name"] = "not registered again yet"
     site.serve(OTHER_ID, 7)
@@ -144,7 +146,7 @@ def test_a_reinstalled_framework_is_followed():
     assert site.clusters_found() == [OTHER_ID]
 
 
-def test_a_scheduler_without_its_record_does_not_hide_the_cluster():
+def test_the_cluster_is_found_even_if_the_scheduler_does_not_know_the_cluster_id():
     site = Site()
     site.announce("", framework_id="", knows_cluster=False)
     assert site.clusters_found() == [ID]
@@ -186,7 +188,7 @@ def test_without_a_scheduler_a_reseeded_cluster_is_used_once_it_has_a_second_mem
     assert site.clusters_found() == [None]
 
 
-def test_a_newer_generation_is_preferred_to_a_former_cluster_that_serves():
+def test_the_finder_switches_to_a_reseeded_cluster_even_if_the_old_one_still_serves():
     site = Site()
     assert site.clusters_found() == [ID]
     site.launch(4, 5, generation=2)

@@ -104,7 +104,7 @@ def test_a_web_ui_link_that_is_not_an_address_gives_no_admin_url() -> None:
     assert hints_from_frameworks([framework(webui_url="")], "c").admin_urls == ()
 
 
-def test_an_inactive_framework_counts_only_while_no_active_one_has_members() -> None:
+def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has_any() -> None:
     """A cluster is found while its scheduler is down, but a lost record's cluster is not confused
     with its successor."""
     away = framework(task(1, host="old", token="c-fw-0-1"), id="fw-0", active=False)
@@ -130,7 +130,7 @@ def test_the_cluster_id_and_client_urls_are_parsed_from_the_active_schedulers_st
         assert seeding.reseeding
 
 
-def test_the_seeding_phases_are_states_of_the_cluster_chart() -> None:
+def test_the_phase_names_that_the_locator_relies_on_exist_in_the_cluster_statechart() -> None:
     """This catches a state that is renamed only in the chart."""
     assert set(SEEDING_PHASES) <= set(read("cluster").states)
 

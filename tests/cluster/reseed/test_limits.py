@@ -8,7 +8,7 @@ from tests.cluster.stage import Stage
 LARGE = 8 * 1024**3
 
 
-def test_a_large_database_has_more_time_to_be_saved() -> None:
+def test_a_reseed_waits_longer_for_the_snapshot_of_a_large_database() -> None:
     """Otherwise etcd would be stopped during the snapshot, and all its data would be copied."""
     stage = Stage()
     stage.play(f"given healthy\netcd etcd-1 leader=none progress=lost db={LARGE}\ntick 2")
@@ -18,7 +18,7 @@ def test_a_large_database_has_more_time_to_be_saved() -> None:
     assert stage.model.record.reseed.stage is ReseedStage.MEASURING
 
 
-def test_a_large_database_has_more_time_to_be_restored() -> None:
+def test_a_reseed_waits_longer_for_the_restore_of_a_large_database() -> None:
     """Its disk needs minutes, and there may be no other survivor to try."""
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 leader=none progress=lost\nfailed etcd-2 etcd-3\ntick 2")

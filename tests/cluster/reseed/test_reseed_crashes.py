@@ -75,7 +75,7 @@ def test_a_reseed_uses_the_survivor_with_the_highest_commit_index() -> None:
         assert [m.name for m in here.model.record.members] == ["etcd-5"]
 
 
-def test_a_crash_at_any_save_does_not_change_the_result_of_a_reseed() -> None:
+def test_a_reseed_has_the_same_result_if_the_scheduler_crashes_at_any_state_write() -> None:
     """The scheduler's last save may or may not have been stored."""
     ways: tuple[Callable[[], Scene], ...] = (
         lambda: scene({4: 10, 5: 12}, dead=(1, 2, 3)),
@@ -162,7 +162,7 @@ def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.Dat
         assert not here.settle(reseeded, GIVE_UP_STEPS)
 
 
-def test_no_reseed_starts_if_the_policy_or_auto_reseed_forbids_it() -> None:
+def test_no_automatic_reseed_starts_if_the_schedulers_settings_forbid_it() -> None:
     """`proven` waits while a quorum may be alive.  auto_reseed=false waits even with proof."""
     for here in (
         scene({1: 10}, dead=(), away=(2, 3), reseed_policy=ReseedPolicy.PROVEN),

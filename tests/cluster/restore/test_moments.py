@@ -74,7 +74,9 @@ def test_a_point_in_time_outside_the_restorable_range_is_refused_at_once(at: Mom
 
 
 @pytest.mark.parametrize("at", [Moment(time=TAKEN), Moment(revision=7), END], ids=str)
-def test_a_damaged_segment_is_reported_with_a_command_to_restore_before_it(at: Moment) -> None:
+def test_status_suggests_restoring_to_the_last_revision_before_a_damaged_change_log_file(
+    at: Moment,
+) -> None:
     """Revision 7 may be in the backup's own history."""
     stage = lost()
     assert answer(stage, at=at).accepted
@@ -85,7 +87,7 @@ def test_a_damaged_segment_is_reported_with_a_command_to_restore_before_it(at: M
     assert status(stage)["restore"]["failure"].endswith("run: etcd-mesos-ctl restore -at=99")
 
 
-def test_the_dry_run_says_how_far_the_log_extends_the_backup() -> None:
+def test_a_restore_dry_run_shows_the_revision_reached_by_replaying_the_change_log() -> None:
     stage = lost()
     assert stage.model is not None
     assert "extends it to revision 130" in dry_run_of_restore(stage.model)["lines"][1]
@@ -94,7 +96,7 @@ def test_the_dry_run_says_how_far_the_log_extends_the_backup() -> None:
 
 
 @pytest.mark.parametrize("at", [None, END], ids=str)
-def test_a_rollback_replays_the_change_log_only_if_a_point_in_time_is_given(
+def test_restoring_a_live_cluster_replays_the_change_log_only_if_given_a_point_in_time(
     at: Moment | None,
 ) -> None:
     stage = logged()
@@ -128,7 +130,7 @@ def test_the_summary_of_a_restore_includes_its_point_in_time_and_its_warnings() 
     assert said.endswith("  Warning: other users.  Skipped: a is damaged.")
 
 
-def test_a_rollback_saves_its_details_and_reports_them() -> None:
+def test_status_shows_the_reason_and_warnings_during_and_after_a_live_clusters_restore() -> None:
     stage = Stage()
     stage.play("given healthy backups=yes\ncatalogue 60 7200")
     assert answer(stage, over_living=True, older=True, without_leased=True).accepted

@@ -50,7 +50,7 @@ def outcome(record: Record) -> tuple[object, ...]:
     return (last.source, last.revision, last.past, len(record.members), record.restore)
 
 
-def test_a_crash_at_any_save_does_not_change_the_result_of_a_restore() -> None:
+def test_a_restore_has_the_same_result_if_the_scheduler_crashes_at_any_state_write() -> None:
     """The scheduler's last save may or may not have been stored."""
     ways = (
         partial(scene, {10.0: True, 20.0: True}, AUTO),
