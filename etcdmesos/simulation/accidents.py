@@ -129,7 +129,7 @@ class _ProgramFault(Fault):
         self.hit(world, chosen(running, self.pick), self.pick // len(running))
 
     def hit(self, world: Any, program: Any, pick: int) -> None:
-        """Apply the fault to `program`."""
+        """Apply the fault to `program`.  `pick` is a random number for any further choices."""
         raise NotImplementedError
 
 
@@ -158,6 +158,7 @@ class CrashesAtCommand(_ProgramFault):
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
         """Make `program` crash just before a random one of its next seven commands."""
+        # `pick` is a random number, so this lets 0 to 6 commands pass.
         commands_left = pick % 7
 
         def should_crash(_command: object) -> bool:
@@ -174,6 +175,7 @@ class CrashesAtSave(_ProgramFault):
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
         """Make `program` crash just before (odd `pick`) or during one of its next four saves."""
+        # The rest of the random `pick` selects the save, and a time of 0 to 2 ms into it.
         save_number = 1 + pick // 2 % 4
         seconds_into_save = None if pick % 2 else pick // 8 % 3 / 1000
         program.crash_at_save(save_number, seconds_into_save)

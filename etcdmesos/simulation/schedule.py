@@ -84,7 +84,10 @@ def run(
     cores: Cores | None = None,
     write: Callable[[str], object] | None = None,
 ) -> Outcome:
-    """Run the world that `options` describes.  `write` receives each line of the trace."""
+    """Run the simulated world that `options` describes.
+
+    `cores` is the code under test, by default the real one.  `write` receives each trace line.
+    """
     world = World(options, cores, write)
 
     def scenario() -> None:

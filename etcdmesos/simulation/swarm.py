@@ -259,7 +259,7 @@ def _with_proxy(options: Options, fault_names: list[str]) -> Options:
 
 
 def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
-    """Add gray failures to some worlds, and leave the scheduler time to act on them."""
+    """Add stuck or slow members to some worlds, and leave the scheduler time to act on them."""
     random = Random(f"gray faults {options.seed}")  # noqa: S311 (nothing secret)
     if (
         not fault_names
@@ -282,7 +282,10 @@ def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
 
 
 def _draw_group(seed: int, subject: str, share: float, fault_names: list[str]) -> dict[str, float]:
-    """Return weights for all of `fault_names` with probability `share`, and otherwise for none."""
+    """Return weights for all of `fault_names` with probability `share`, and otherwise for none.
+
+    `subject` gives this draw its own random generator, so that it shifts no other draw.
+    """
     random = Random(f"{subject} {seed}")  # noqa: S311 (nothing secret)
     return dict.fromkeys(fault_names, HIGH_WEIGHT) if random.random() < share else {}
 

@@ -32,6 +32,7 @@ class AddressesChanged(Fault):
     def inject(self, world: World) -> None:
         """Reboot some members' machines with new addresses and, half the time, new agent IDs."""
         machines = hosts_with_executors(world)
+        # `pick` is random.  Its lowest bit decides on new IDs, the rest how many machines to skip.
         for machine in machines[self.pick // 2 % len(machines) :]:
             world.mesos.power_off(machine)
             world.mesos.change_address(machine)

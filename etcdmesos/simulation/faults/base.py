@@ -56,6 +56,7 @@ def on_executor_command(
     """Pass the next executor command of this kind to `callback`, unless all faults have stopped."""
 
     def watch(command: Command) -> bool:
+        """Inspect a scheduler's command, and return True to stop watching."""
         if world.healed:
             return True
         decoded = orders.decode(command.data) if isinstance(command, SendMessage) else None

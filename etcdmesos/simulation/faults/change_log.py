@@ -28,7 +28,7 @@ def _any_member_serves(world: World) -> bool:
 
 
 def _propose(world: World, pick: int, kind: Kind) -> None:
-    """Propose a Raft entry of this kind through a serving member, and ignore the result."""
+    """Propose a Raft entry through the serving member that the random `pick` selects."""
     member = chosen([process for process in world.etcd.processes if process.ready], pick)
     member.run_or_defer(member.server.propose_with_callback, (kind, None, lambda _: None))
 
@@ -88,6 +88,7 @@ class SegmentRots(Fault):
     def inject(self, world: World) -> None:
         """Damage or delete a recent change log segment, and one time in three kill all members."""
         assert world.storage is not None
+        # The random `pick` selects one of the four newest segments, and deletes it if it is even.
         segment = chosen(world.storage.segments.intact()[-4:], self.pick // 6)
         world.storage.segments.damage(segment, gone=self.pick % 2 == 0)
         world.say(BACKUP_ENDPOINT, f"{segment.folder}/{segment.file} is damaged")
@@ -112,6 +113,7 @@ class OperatorCloses(Fault):
         world.operator.close()
         seconds = self.seconds + 2 * world.initial_settings.change_log_interval
         world.clock.call_after(seconds, world.operator.reopen)
+        # Spread the other site's fetches over the read-only period and as long again after it.
         for number in range(FETCHES_PER_CLOSURE):
             world.clock.call_after(2 * seconds * number / FETCHES_PER_CLOSURE, self._fetch, world)
 

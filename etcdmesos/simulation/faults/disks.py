@@ -65,6 +65,7 @@ def fill_disk(world: World, host: Host, seconds: float) -> None:
     freed = False
 
     def collect_sandboxes() -> None:
+        """Imitate the agent's periodic deletion of finished sandboxes while the disk is full."""
         if freed:
             return
         if world.mesos.disks[host.name].daemon is not None:

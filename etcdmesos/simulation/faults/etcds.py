@@ -98,6 +98,7 @@ class DiskStalls(Fault):
         return bool(_agent_hosts(world))
 
     def inject(self, world: World) -> None:
+        """Block every fsync on a random agent for `seconds`, but at most 30 s."""
         disk = chosen(_agent_hosts(world), self.pick).disk
         disk.stalled_until = world.clock.now + min(self.seconds, 30.0)
 

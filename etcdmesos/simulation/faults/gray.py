@@ -75,6 +75,7 @@ class AllDisksSlow(DiskHangs):
     """Every fsync on the machines of all members takes 1.5 s, 5 s or 20 s."""
 
     def inject(self, world: World) -> None:
+        """Slow down the disks of all serving members by the same randomly chosen delay."""
         delay_disks(
             world, _serving_hosts(world), chosen(ALL_DISKS_DELAYS, self.pick), _duration(self)
         )
@@ -140,4 +141,5 @@ def _serving_hosts(world: World) -> list[Host]:
 
 def _duration(fault: Fault) -> float:
     """Return the fault's `seconds` plus a random extra that may outlast the scheduler's waits."""
+    # Skip the low bits of the random `pick`, which the faults use for other choices.
     return fault.seconds + chosen(EXTRA_SECONDS, fault.pick // 16)

@@ -98,6 +98,7 @@ class HostReplaced(Fault):
         return len(_powered_agents(world)) > 1
 
     def inject(self, world: World) -> None:
+        """Power off a random agent, mark it as gone, and later boot it with a new agent ID."""
         agent = chosen(_powered_agents(world), self.pick)
         world.mesos.power_off(agent)
         world.mesos.mark_agent_gone(agent)
@@ -136,6 +137,7 @@ class PowerCut(Fault):
         """Power off all agents, kill the master and the scheduler, then bring them back in turn."""
         agents = _powered_agents(world)
         mesos = world.mesos
+        # One time in five, the agents return with new IDs.
         new_id = self.pick % 5 == 0
         for agent in agents:
             mesos.power_off(agent)
@@ -211,6 +213,7 @@ class SchedulerVanishes(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
+        """Power off the scheduler's machine for a while, so its connections must time out."""
         scheduler = world.scheduler
         scheduler.host.power_off()
 

@@ -30,6 +30,7 @@ class MajorityKilled(Fault):
 
     def inject(self, world: World) -> None:
         """Kill a majority in a random way: leaving a lagging survivor, at once, or gradually."""
+        # `pick` is random.  Only five or more members leave two survivors, one of which can lag.
         running = list(world.executors.running)
         if len(running) > 4 and self.pick % 3 == 0:
             self._kill_with_lagging_survivor(world, running)
@@ -150,6 +151,7 @@ class TimeOutInterrupted(Fault):
             for endpoint in network.endpoints
             if endpoint not in isolated
         ]
+        # Mesos marks an agent unreachable after five missed pings.  The rest is a margin.
         detection_seconds = 6 * world.options.ping_timeout + 2.0
         period_seconds = detection_seconds + 0.6 * world.initial_settings.reseed_timeout
 
@@ -217,6 +219,7 @@ class SurvivorStandsStill(Fault):
 
     def inject(self, world: World) -> None:
         """Kill a majority, and freeze one survivor's etcd (odd `pick`) or its executor."""
+        # `pick` is random.  It also selects the survivor, and 1 to 5 times `seconds`.
         survivor = chosen(kill_majority(world, self.pick, 0.0), self.pick // 3)
         etcd = survivor.etcd
         seconds = 10.0 + self.seconds * (1 + self.pick % 5)
@@ -312,7 +315,10 @@ class MajorityWithoutEtcd(Fault):
 
 
 def kill_majority(world: World, pick: int, within: float, *, leave: int = 1) -> list[ExecutorHost]:
-    """Kill a majority of the containers over `within` seconds, and return the survivors."""
+    """Kill a majority of the containers over `within` seconds, and return the survivors.
+
+    The random number `pick` selects the victims: a bare majority, or all but `leave`.
+    """
     running = list(world.executors.running)
     victims = choose_majority(running, pick, leave)
     for number, executor in enumerate(victims):
@@ -321,7 +327,7 @@ def kill_majority(world: World, pick: int, within: float, *, leave: int = 1) -> 
 
 
 def choose_majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
-    """Return the smallest majority, or for some picks all but `leave` items if that is more."""
+    """Return a bare majority of `items` or, half the time, all but `leave` if that is more."""
     quorum = len(items) // 2 + 1
     # Dividing the random `pick` gives independent choices of the count and the first item.
     count = quorum if pick // 7 % 2 else max(quorum, len(items) - leave)
@@ -337,7 +343,10 @@ def hosts_with_executors(world: World) -> list[str]:
 
 
 def long_outage_seconds(world: World, pick: int, seconds: float) -> float:
-    """Return a duration that outlasts Mesos' agent timeout, and for most picks a reseed too."""
+    """Return a duration that outlasts Mesos' agent timeout (five pings) by `seconds`.
+
+    For three in four values of the random `pick`, it also leaves time for a reseed.
+    """
     past_agent_timeout = 5 * world.options.ping_timeout + seconds
     return past_agent_timeout + (
         world.initial_settings.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0

@@ -25,6 +25,7 @@ class MasterFailsOver(Fault):
         return world.mesos.master.running
 
     def inject(self, world: World) -> None:
+        """Kill the master, and start another after `seconds`, but within 5 s."""
         world.mesos.kill_master()
         world.undo_after(min(self.seconds, 5.0), world.mesos.start_master)
 

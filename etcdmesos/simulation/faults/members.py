@@ -49,6 +49,7 @@ class MemberAddedByHand(Fault):
     def inject(self, world: World) -> None:
         """Add a learner or voter with a random URL directly in etcd, and never start it."""
         etcd = chosen(_serving_etcds(world), self.pick)
+        # `pick` is random.  The arbitrary divisor makes this choice differ from the one above.
         agent = chosen(world.mesos.agents, self.pick // 7)
         # A voter that never starts would cost a one-member cluster its quorum.
         tolerates_dead_voter = len(etcd.raft.state.voters) > 2
@@ -67,6 +68,7 @@ class MemberRemovedByHand(Fault):
         """Remove a random member directly in etcd, bypassing the scheduler."""
         etcd = chosen(_serving_etcds(world), self.pick)
         members = sorted(etcd.raft.state.members)
+        # `pick` is random.  The arbitrary divisor makes this choice differ from that of `etcd`.
         world.operator.remove(etcd, chosen(members, self.pick // 7))
 
 
@@ -124,6 +126,8 @@ class JoinerStalls(Fault):
         return bool(world.executors.running)
 
     def inject(self, world: World) -> None:
+        """Freeze the next joining member's etcd for ten times `seconds`."""
+
         def stall(joiner: ExecutorHost) -> None:
             process = joiner.etcd
             if process is not None:
@@ -287,7 +291,8 @@ class VoterDiesAtChange(Fault):
 
     def inject(self, world: World) -> None:
         """Kill another voter just after a random one of the next three membership changes."""
-        # Half the time, count only additions.
+        # The random `pick` decides whether only additions count, how many changes to let pass (0 to
+        # 2), and the delay (0 to 0.2 s).
         kinds = (AddLearner,) if self.pick % 2 else MEMBERSHIP_CHANGES
         changes_left = self.pick // 2 % 3
         delay = self.pick // 6 % 5 / 20
@@ -332,6 +337,7 @@ class TwoFailDifferently(Fault):
         other = chosen([etcd for etcd in voters if etcd is not unreachable], self.pick // 7)
         network = world.network
         agent = unreachable.host.name
+        # Mesos needs five missed pings, and then the scheduler waits for -member-timeout.
         timeout_seconds = 5 * world.options.ping_timeout + world.settings.member_timeout
         network.cut(agent, "master")
         world.undo_after(timeout_seconds + 60.0, lambda: network.heal(agent, "master"))
@@ -341,6 +347,7 @@ class TwoFailDifferently(Fault):
                 other.pause()
                 world.undo_after(50.0, other.resume)
 
+        # Freeze it a random 0 to 39 s before the timeout, so that the 50 s span the timeout.
         world.clock.call_after(timeout_seconds - self.pick // 49 % 40, freeze_other)
 
 

@@ -65,6 +65,7 @@ class AgentUnreachable(Fault):
 
     def inject(self, world: World) -> None:
         """Cut an agent off from the master for longer than Mesos needs to mark it unreachable."""
+        # Mesos waits for five missed pings.  The random `pick` adds up to two minutes.
         agent_timeout = 5 * world.options.ping_timeout
         _cut_from_master(world, self.pick, agent_timeout + self.pick % 120 + self.seconds)
 
@@ -166,6 +167,7 @@ def _choose_pair(endpoints: Sequence[str], pick: int) -> tuple[str, str]:
 
 
 def _cut_from_master(world: World, pick: int, seconds: float) -> None:
+    """Cut the agent that the random `pick` selects off from the master for `seconds`."""
     network = world.network
     agent = chosen(world.mesos.agents, pick)
     network.cut(agent, "master")

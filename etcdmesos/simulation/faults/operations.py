@@ -136,6 +136,7 @@ class MachineScheduled(Fault):
         return model is not None and bool(model.record.members)
 
     def inject(self, world: World) -> None:
+        """Schedule a random member's machine for maintenance for a while, with an inverse offer."""
         model = world.scheduler.model
         assert model is not None
         member = chosen(model.record.members, self.pick)

@@ -129,6 +129,7 @@ class SurvivorOlderThanBackup(Fault):
 
 
 def _hosts_in_failure_order(world: World, pick: int) -> list[str]:
+    """Return the members' machines, starting with the one that the random `pick` selects."""
     first = chosen(hosts_with_executors(world), pick)
     return [first, *(host for host in hosts_with_executors(world) if host != first)]
 

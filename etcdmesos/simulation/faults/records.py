@@ -53,6 +53,7 @@ class RecordLostInPowerCut(Fault):
     group = "disasters"
 
     def available(self, world: World) -> bool:
+        """Return whether both a loss of the scheduler's record and a power cut are possible."""
         return _has_served(world) and PowerCut(pick=0, seconds=0.0).available(world)
 
     def inject(self, world: World) -> None:

@@ -56,6 +56,7 @@ class HitAtOrder(Fault):
 
     def inject(self, world: World) -> None:
         """Force a reseed, and cause a random failure just after a random one of its commands."""
+        # Split the random `pick` into independent choices.  The delay is 0 to 0.7 s.
         kind = RESEED_COMMANDS[self.pick % len(RESEED_COMMANDS)]
         delay = self.pick // 5 % 8 / 10
         failure = FAILURES[self.pick // 40 % len(FAILURES)]
@@ -94,6 +95,7 @@ class OldQuorumReturns(Fault):
             for link in links:
                 network.heal(*link)
 
+        # The random `pick` selects a delay below 2 s, and any command but the last (Release).
         delay = self.pick // 8 % 20 / 10
         kind = RESEED_COMMANDS[self.pick // 2 % 4]
         on_executor_command(world, kind, lambda _: world.clock.call_after(delay, undo))
@@ -149,6 +151,7 @@ class OrderOvertaken(Fault):
     def inject(self, world: World) -> None:
         """Force a reseed, then delay a command to an executor and kill the sending scheduler."""
         registry = world.mesos.registry
+        # Long enough for the next scheduler to be elected, plus a random 0 to 29 s.
         delay = world.config.zk_session_timeout_seconds + 5.0 + self.pick % 30
         kill_majority(world, self.pick, 0.0, leave=2)
 
@@ -222,6 +225,7 @@ class HitDuringRestore(Fault):
 
     def inject(self, world: World) -> None:
         """Force a restore, and cause a random failure just after a random one of its stages."""
+        # Split the random `pick` into one of 4 stages, one of 6 failures and one of 16 delays.
         failure = FAILURES[self.pick // 4 % len(FAILURES)]
         delay = self.pick // 24 % 16 / 16 * _MAX_DELAY_SECONDS
         kill_all_containers(world, 0.0)
@@ -249,6 +253,7 @@ class TargetFailsRestore(Fault):
     def inject(self, world: World) -> None:
         """Force a restore, and at a random stage disrupt the backup storage or the network."""
         kill_all_containers(world, 0.0)
+        # Split the random `pick` into one of 4 stages, one of 3 disruptions and one of 16 delays.
         disrupt = (self._break_target, self._cut_target, self._cut_agents)[self.pick // 4 % 3]
         delay = self.pick // 12 % 16 / 16 * _MAX_DELAY_SECONDS
         on_restore_stage(
@@ -257,6 +262,7 @@ class TargetFailsRestore(Fault):
 
     def _break_target(self, world: World) -> None:
         """Make the backup storage fail reads in a random way, unless faults have stopped."""
+        # `inject` has used the random `pick` for 4 * 3 * 16 = 192 combinations.  Use the rest.
         mode = _READ_FAILURE_MODES[self.pick // 192 % len(_READ_FAILURE_MODES)]
         setattr(world.storage, mode, not world.healed)
         world.undo_after(self.seconds * 2, lambda: setattr(world.storage, mode, False))
@@ -336,6 +342,7 @@ class OperatorSetsBack(Fault):
         """Restore over the running cluster, usually with a random failure at a random stage."""
         backups = world.operator.restorable()
         world.operator.restore(chosen(backups, self.pick).name, over_living=True)
+        # Split the random `pick` into independent choices.  The delay is 0 to 0.7 s.
         kind = _ROLLBACK_COMMANDS[self.pick // 8 % len(_ROLLBACK_COMMANDS)]
         failure = FAILURES[self.pick // 32 % len(FAILURES)]
         delay = self.pick // 192 % 8 / 10
@@ -403,9 +410,11 @@ class TargetMisbehaves(Fault):
     FAILURE_MODES = ("refusing", "stalled", "full", "cutting", "truncating", "mute")
 
     def available(self, world: World) -> bool:
+        """Return whether there is a backup storage that does not already fail in this way."""
         return world.storage is not None and not getattr(world.storage, self._failure_mode)
 
     def inject(self, world: World) -> None:
+        """Make the backup storage fail in one random way for four times `seconds`."""
         setattr(world.storage, self._failure_mode, True)
         world.undo_after(
             self.seconds * 4, lambda: setattr(world.storage, self._failure_mode, False)
@@ -413,6 +422,7 @@ class TargetMisbehaves(Fault):
 
     @property
     def _failure_mode(self) -> str:
+        """The name of the storage's failure flag that the random number `pick` selects."""
         return self.FAILURE_MODES[self.pick % len(self.FAILURE_MODES)]
 
 
@@ -455,6 +465,7 @@ class HitDuringBackup(Fault):
     def inject(self, world: World) -> None:
         """Request a backup, and cause a random failure during its upload or verification."""
         world.operator.back_up()
+        # Split the random `pick` into the stage, a delay below 4 s, and the failure.
         during_verification = self.pick % 3 == 0
         delay = self.pick // 3 % 16 / 4
         failure = _BACKUP_FAILURES[self.pick // 48 % len(_BACKUP_FAILURES)]

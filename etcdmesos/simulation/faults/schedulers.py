@@ -49,6 +49,7 @@ class SchedulerCrashes(Fault):
 
     def inject(self, world: World) -> None:
         """Crash the scheduler before a random one of its next seven commands, ignoring probes."""
+        # `pick` is a random number, so this lets 0 to 6 commands pass.
         commands_left = self.pick % 7
 
         def should_crash(command: Command) -> bool:
@@ -94,6 +95,7 @@ class SchedulerCrashesAtChange(Fault):
 
     def inject(self, world: World) -> None:
         """Crash the scheduler just before or after one of its next three membership changes."""
+        # The random `pick` decides how many changes pass first (0 to 2), and before or after.
         changes_left = self.pick // 2 % 3
         crash_after = self.pick % 2 == 1
 
@@ -117,7 +119,8 @@ class SchedulerCrashesAtSave(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        """Crash the scheduler just before (None) or during one of its next four saves."""
+        """Crash the scheduler just before or during a random one of its next four saves."""
+        # One time in three, crash before the save (None).  Otherwise crash 0 to 7 ms into it.
         seconds_into_save = None if self.pick % 3 == 0 else self.pick // 12 % 8 / 1000
         world.scheduler.crash_at_save(1 + self.pick // 3 % 4, seconds_into_save)
 
@@ -155,6 +158,7 @@ class SchedulerStoodStill(Fault):
         return world.scheduler.running and not world.scheduler.paused
 
     def inject(self, world: World) -> None:
+        """Freeze the scheduler for over a minute, so that a standby can take over."""
         scheduler = world.scheduler
         scheduler.pause()
         world.undo_after(60.0 + self.seconds, scheduler.resume)
@@ -320,6 +324,7 @@ class StoreSlow(Fault):
     """ZooKeeper delays every request by 0.5 to 7.5 s."""
 
     def available(self, world: World) -> bool:
+        """Return whether ZooKeeper is not already slowed down."""
         return world.zookeeper.stall == 0.0
 
     def inject(self, world: World) -> None:

@@ -32,6 +32,7 @@ class ClientWatch:
 
     def __init__(self, world: World) -> None:
         self._world = world
+        # What the last poll saw.  Any change restarts the time that `status` gets to catch up.
         self._conditions: object = None
         self._unchanged_since = 0.0
         self._commit_indexes: dict[int, int] = {}
@@ -125,7 +126,8 @@ class ClientWatch:
         ]
 
     def undisturbed(self, leader: EtcdProcess, *endpoints: str) -> bool:
-        """Return whether no fault slows down the voters, the scheduler and these `endpoints`."""
+        """Return whether the leader's voters are ready and have healthy disks, and all links
+        between them, the scheduler and the machines in `endpoints` work."""
         quorum = self.connected_voters(leader)
         fast = all(member.ready and not member.host.disk.impaired for member in quorum)
         return fast and self.links_work(quorum, *endpoints)

@@ -54,6 +54,7 @@ class _StoredData:
 
 
 def _has_wrong_values(data: DataDirectory) -> bool:
+    """Return whether a fault has silently corrupted values in this data directory."""
     return bool(data.log.base.damage(data.cluster_id))
 
 
@@ -122,7 +123,10 @@ class CopyWatch:
             self.reach.on_cluster_healthy()
 
     def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
-        """Note which data the operator agrees to lose with this accepted request."""
+        """Note which data the operator agrees to lose with this accepted request.
+
+        `serving` says whether a cluster exists, which `restore -over-living` would roll back.
+        """
         if isinstance(request, e.ReseedAsked):
             self._world.see(f.LossAccepted(request="reseed", member=request.member))
         elif isinstance(request, e.RestoreAsked):
@@ -215,11 +219,11 @@ class CopyWatch:
             }
 
     def on_voluntary_exit(self, sandbox: str) -> None:
-        """Note that an executor exits by itself, and not because its agent has shut it down."""
+        """Blame etcd-mesos for a later loss of `sandbox`, because its executor exits by itself."""
         self._released.add(sandbox)
 
     def before_executor_deletes(self, path: str) -> None:
-        """Note that an executor is about to delete `path`."""
+        """Blame etcd-mesos, and not a fault, for the coming deletion of `path`."""
         self._released.add(path)
 
     def on_snapshot_restored(self, token: str, snapshot: Snapshot) -> None:
@@ -273,7 +277,7 @@ class CopyWatch:
         self._declared_gone |= {stored.data for stored in self._on_disks() if stored.host is host}
 
     def on_record_rolled_back(self, time: float) -> None:
-        """Note that a fault has rolled the record back to `time`."""
+        """Note that a fault has reset the scheduler's record to `time`, so it omits newer data."""
         self._forgotten_since = min(self._forgotten_since, time)
 
     def on_deleted(self, host: Host, path: str, content: OnDisk) -> None:
@@ -292,6 +296,7 @@ class CopyWatch:
         stored = _StoredData(host, path, content, destroyed=True)
         in_use = self._in_use(content)
         needed = in_use and not self._others_are_a_quorum(content)
+        # Deleting a current member's sandbox is harmless while a quorum still has its data.
         if in_use and not needed and not volume:
             return
         former = (

@@ -36,6 +36,7 @@ class DamageWatch:
         self._members = members
         self._last_reported: dict[int, DamageChanged] = {}
         """The last fact for each cluster in which a member has had a wrong value."""
+        # The fault count, scheduler process and voters' terms at the last poll.
         self._conditions: object = None
         self._disturbed_at = 0.0
         if world.initial_settings.compare_interval and world.initial_settings.backups:
@@ -43,7 +44,8 @@ class DamageWatch:
             world.clock.call_after(POLL_SECONDS, self._tick)
 
     def update(self, process: EtcdProcess) -> None:
-        """Report the cluster's damage if this member's wrong values or the voters have changed."""
+        """Tell the oracles if this member's corrupt values, or its cluster's voters, have
+        changed."""
         if not process.serving_peers or not (self._last_reported or process.raft.state.flips):
             return
         cluster = process.cluster_id

@@ -31,10 +31,12 @@ class GrayWatch:
         self._world = world
         self._lagging: dict[EtcdProcess, tuple[int, float]] = {}
         """The applied index of each voter that is behind, and since when it has had that index."""
+        # Seconds without a fault: per member name, and for all voters (ignoring shared slowness).
         self._fast_for: defaultdict[str, float] = defaultdict(float)
         self._intact_for = 0.0
         self._slow_disks = False
         self._voters: list[EtcdProcess] = []
+        # The scheduler process, voters and terms at the last poll.  A change resets measurements.
         self._conditions: object = None
         world.clock.call_after(POLL_SECONDS, self._tick)
 
@@ -95,7 +97,7 @@ class GrayWatch:
                 self._lagging[voter] = (applied, self._world.clock.now)
 
     def _hides_status(self, leader: EtcdProcess) -> bool:
-        """Return whether the scheduler lacks the user that it needs to read the commit index."""
+        """Return whether etcd's authentication keeps the scheduler from reading commit indexes."""
         world = self._world
         may_read = world.has_etcd_user or world.etcd.serves_pages_without_login
         guarded = world.etcd.version_of(leader).status_needs_login

@@ -138,6 +138,7 @@ class LogWatch:
                     *(segment.extent.after for segment in stored if self._is_suspect(segment)),
                 ]
             )
+            # Stop expecting the writes from the first suspect revision onwards.
             for revision, key in self._history[part.cluster_id].items():
                 if revision > after:
                     self._delivered.pop(key, None)
@@ -185,7 +186,7 @@ class LogWatch:
         )
 
     def before_folder_removed(self, folder: str) -> None:
-        """Report the keys that become unrestorable when the product deletes this folder."""
+        """Report the keys that become unrestorable when this change log folder is deleted."""
         stored = self._storage.segments.stored()
         remaining = [file for file in stored if file.folder != folder]
         before, after = self._restorable_keys(stored), self._restorable_keys(remaining)
@@ -307,7 +308,10 @@ class LogWatch:
     # At rest
 
     def at_rest(self) -> f.LogAtRest | None:
-        """Return what could be restored now, or None if no change log can be expected."""
+        """Return what the newest backup and the change log could restore at the end of a run.
+
+        Return None if the log is disabled, or cannot be expected to be up to date.
+        """
         world = self._world
         model = self._world.scheduler.model
         if not world.initial_settings.change_log_interval or self._storage.refusing:
@@ -333,4 +337,5 @@ class LogWatch:
 
 
 def _to_world_time(unix_time: float) -> float | None:
+    """Convert a Unix time to the simulation's clock.  0 means no time, and gives None."""
     return unix_time - UNIX_START if unix_time else None

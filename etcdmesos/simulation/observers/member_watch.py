@@ -153,6 +153,7 @@ class MemberWatch:
         )
 
     def _external_member_starts(self, name: str) -> bool:
+        """Return whether this member outside Mesos is able to start its etcd."""
         external = self._world.outsiders
         return external is not None and external.can_start(name)
 

@@ -62,6 +62,7 @@ class Narrator:
 
 
 def _is_quiet_command_result(event: Event) -> bool:
+    """Return whether `event` is the outcome of a routine command that the trace omits."""
     return isinstance(getattr(event, "command", None), QUIET_COMMANDS)
 
 

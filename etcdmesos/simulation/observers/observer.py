@@ -238,6 +238,7 @@ class Observer:
     # etcd
 
     def _on_etcd_event(self, process: EtcdProcess, message: str) -> None:
+        """Trace an etcd's event, and tell the oracles if an executor's etcd started or exited."""
         self._world.say(process.options.name, message)
         self.damage.update(process)
         if self._is_external(process):
@@ -301,6 +302,7 @@ class Observer:
             self._world.see(f.Committed(token=token, by_hand=by_hand))
 
     def _is_external(self, process: EtcdProcess) -> bool:
+        """Return whether this etcd runs on a machine outside Mesos."""
         external = self._world.outsiders
         return external is not None and external.has(process.host.name)
 
@@ -365,12 +367,14 @@ class Observer:
         self._world.see(f.ClusterForced(path=f"{host.name}:{path}", own=own))
 
     def _on_etcd_exited(self, process: EtcdProcess) -> None:
+        """Report an etcd's exit, and whether its last log line says that it was removed."""
         view = self._executor_of(process)
         removed = REMOVED_LOG_TEXT in process.log[-1]
         view.removed |= removed
         self._world.see(f.EtcdEnded(executor=view.task_id, removed=removed))
 
     def _executor_of(self, process: EtcdProcess) -> _ExecutorView:
+        """Return the executor whose sandbox holds this etcd's data directory."""
         for sandbox, view in self._executors.items():
             if process.options.data_directory.startswith(sandbox + "/"):
                 return view

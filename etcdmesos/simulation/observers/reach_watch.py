@@ -71,6 +71,8 @@ class ReachWatch:
     def __init__(self, world: World) -> None:
         self._world = world
         self._polled_at = 0.0
+        # Three kinds of outage: an unreachable endpoint, a machine whose etcd hangs or whose disk
+        # is impaired, and an impaired link between two endpoints.
         self._absences: defaultdict[str, Absence] = defaultdict(Absence)
         self._frozen: defaultdict[str, Absence] = defaultdict(Absence)
         self._cuts: defaultdict[tuple[str, str], Absence] = defaultdict(Absence)
@@ -183,6 +185,7 @@ class ReachWatch:
         world = self._world
         storage = self._world.storage
         assert storage is not None
+        # `cutting` drops connections, and `bare` means that the storage is not mounted.
         if storage.refusing or storage.stalled or storage.cutting or storage.bare:
             return False
         return not world.network.is_cut(world.scheduler.host.name, BACKUPS)

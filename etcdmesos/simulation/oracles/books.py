@@ -297,7 +297,8 @@ def _note_save(ledger: Ledger, fact: f.Stored) -> None:
 
 
 def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
-    """Note a reseed's progress between two saved records."""
+    """Note from two successive records that a reseed has finished or is starting its new cluster,
+    and which executors have not confirmed that their etcd is stopped."""
     if before is not None and before.reseed is not None and before.generation != after.generation:
         report = after.reseeds[-1] if after.reseeds else None
         if report is not None and report.generation == after.generation:
@@ -317,7 +318,7 @@ def _note_reseed(ledger: Ledger, before: Record | None, after: Record) -> None:
 
 
 def _note_restore(ledger: Ledger, before: Record | None, after: Record) -> None:
-    """Note a restore's progress between two saved records."""
+    """Note a restore's progress, and when its new cluster starts: only later commits verify it."""
     restore = after.restore
     if restore is not None and restore.stage is RestoreStage.SEEDING:
         previous = before.restore if before is not None else None
@@ -363,11 +364,13 @@ def _note_learner_caught_up(ledger: Ledger, fact: f.LearnerCaughtUp) -> None:
 
 
 def _note_acknowledged_write(ledger: Ledger, fact: f.WriteAcknowledged) -> None:
+    """Remember a write, so that oracles can detect its loss or a reuse of its revision."""
     ledger.acknowledged[fact.key] = ledger.data.revisions[fact.revision] = fact
     ledger.data.written_to.add(fact.cluster)
 
 
 def _note_accepted_loss(ledger: Ledger, fact: f.LossAccepted) -> None:
+    """Note an operator's request, such as a restore, that excuses the loss of some writes."""
     ledger.data.note_consent(fact)
 
 
@@ -384,6 +387,7 @@ def sandbox_of(path: str) -> str:
 
 
 def _note_sandbox_deleted(ledger: Ledger, fact: f.SandboxCollected) -> None:
+    """Stop expecting the data in a sandbox that its agent has garbage-collected."""
     ledger.deleted_sandboxes.add(fact.path)
     ledger.set_aside_data = {
         k: v for k, v in ledger.set_aside_data.items() if sandbox_of(k) != fact.path
@@ -414,6 +418,7 @@ def _note_backup_completed(ledger: Ledger, fact: f.BackupCompleted) -> None:
 
 
 def _note_existing_backup(ledger: Ledger, fact: f.BackupFound) -> None:
+    """Count a backup that was at the target before the run as one that may be restored."""
     ledger.restores.verified_backups[fact.manifest.name] = fact.manifest
 
 
@@ -422,6 +427,7 @@ def _note_backup_removed(ledger: Ledger, fact: f.BackupRemoved) -> None:
 
 
 def _note_empty_segment(ledger: Ledger, fact: f.SegmentArrived) -> None:
+    """Note when a change log segment without writes is stored, to check that this stays rare."""
     if not fact.written:
         ledger.log.empty_at.setdefault(fact.backup, []).append(fact.now)
 
@@ -432,10 +438,12 @@ def _note_forced_reopen(ledger: Ledger, _: f.ReopenForced) -> None:
 
 
 def _note_snapshot_built(ledger: Ledger, fact: f.SnapshotBuilt) -> None:
+    """Remember a snapshot that was built for a restore, to check later what is restored."""
     ledger.log.built[fact.sha256] = fact
 
 
 def _note_data_restored(ledger: Ledger, fact: f.DataRestored) -> None:
+    """Remember what an executor really restored, to compare it with the scheduler's report."""
     ledger.restores.restored[fact.generation] = fact
 
 

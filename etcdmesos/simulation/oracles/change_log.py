@@ -34,8 +34,8 @@ BACKUPS_IN_A_ROW = 4
 
 @oracle(Invariant.CHANGE_LOG, SegmentArrived)
 def segments_hold_the_history(_ledger: Ledger, fact: SegmentArrived) -> Iterator[str]:
-    """Check that a stored segment holds exactly what its cluster committed at those revisions, and
-    is beside a backup of that cluster."""
+    """Check that a stored change log segment holds exactly what its cluster committed at those
+    revisions, and continues a backup of the same cluster."""
     if fact.backup_cluster not in ("", fact.cluster):
         yield (
             f"a segment of cluster {fact.cluster} follows {fact.backup}, a backup of"
@@ -87,8 +87,8 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
 
 @oracle(Invariant.CHANGE_LOG, SnapshotBuilt)
 def restores_reach_the_end_of_the_log(_ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
-    """Check that a restore of the newest backup has every write in the undamaged segments that
-    continue it."""
+    """Check that a restore of the newest backup also has every write in the undamaged change log
+    segments that follow that backup."""
     if lost := [key for key in fact.logged.values() if key not in fact.keys]:
         keys = format_keys(lost)
         yield f"{fact.backup} is restored up to {fact.revision}, but its log has {keys}"
@@ -96,9 +96,8 @@ def restores_reach_the_end_of_the_log(_ledger: Ledger, fact: SnapshotBuilt) -> I
 
 @oracle(Invariant.CHANGE_LOG, SnapshotBuilt)
 def closed_logs_are_complete(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
-    """Check that a restore that says that the cluster was closed has every write that the cluster
-    has acknowledged, unless the operator has reopened it by force."""
-    # Closed means made read-only for a move, so no write may follow the end of the log.
+    """Check that no acknowledged write is lost in restoring a cluster that was made read-only for a
+    move ("closed"), unless the operator has forced writes back on."""
     if not fact.closed or ledger.log.forced_open:
         return
     acknowledged = (
@@ -111,7 +110,7 @@ def closed_logs_are_complete(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[st
 
 @oracle(Invariant.CHANGE_LOG, SegmentsRemoved)
 def needed_segments_stay(_ledger: Ledger, fact: SegmentsRemoved) -> Iterator[str]:
-    """Check that no segment is deleted that the newest backup needs to reach the end of the log."""
+    """Check that no change log segment is deleted that a restore of the newest backup needs."""
     if fact.lost:
         keys = format_keys(fact.lost)
         yield f"{fact.folder} is deleted, but the newest backup needs it for {keys}"
@@ -119,8 +118,8 @@ def needed_segments_stay(_ledger: Ledger, fact: SegmentsRemoved) -> Iterator[str
 
 @oracle(Invariant.CHANGE_LOG, LogAtRest)
 def the_log_has_no_silent_hole(ledger: Ledger, fact: LogAtRest) -> Iterator[str]:
-    """Check that, at rest, the newest backup and its log have all acknowledged writes that the
-    cluster has, and its users."""
+    """Check that, at the end of a run, the newest backup plus the change log can restore the
+    cluster's etcd users and all acknowledged writes that it still has."""
     if problem := unrestorable_problem(ledger, fact):
         yield problem
 
@@ -138,7 +137,7 @@ def unrestorable_problem(ledger: Ledger, fact: LogAtRest) -> str:
 
 @oracle(Invariant.CHANGE_LOG, SegmentArrived)
 def idle_clusters_store_little(ledger: Ledger, fact: SegmentArrived) -> Iterator[str]:
-    """Check that an undisturbed change log follower seldom stores an empty segment."""
+    """Check that the scheduler seldom stores an empty change log segment in a fault-free period."""
     # `calm_since` is the last disturbance, which would excuse extra segments.
     since = max(fact.calm_since, fact.now - IDLE_SECONDS)
     earlier = [at for at in ledger.log.empty_at.get(fact.backup, ()) if at > since]
@@ -148,7 +147,7 @@ def idle_clusters_store_little(ledger: Ledger, fact: SegmentArrived) -> Iterator
 
 @oracle(Invariant.CHANGE_LOG, BackupCompleted)
 def backups_are_not_endless(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
-    """Check that an undisturbed change log follower does not keep requesting backups."""
+    """Check that the change log does not trigger backup after backup in a fault-free period."""
     settings = ledger.settings.backups
     if settings is None or not settings.change_log_interval or not is_regular(fact.manifest):
         return

@@ -75,8 +75,11 @@ def _overlooked_voters(ledger: Ledger, process: int, cluster: str) -> str:
 
 @oracle(Invariant.CORRUPTION, Stored)
 def disagreements_are_not_outvoted(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that no addition begins while the voters had different data in the last comparison: the
-    new member might get the wrong values, and make a majority for them."""
+    """Check that no member is added while the last hash comparison shows that the voters' data
+    differs.
+
+    The new member might copy the wrong values, and give them a majority.
+    """
     change = fact.record.change
     record = ledger.saved_record
     if change is None or change.kind is not ChangeKind.ADD or record is None:
@@ -93,8 +96,8 @@ def disagreements_are_not_outvoted(ledger: Ledger, fact: Stored) -> Iterator[str
 
 @oracle(Invariant.CORRUPTION, Settled)
 def damaged_members_leave(_ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, no damaged member votes beside a sound majority, and CORRUPT is raised
-    only if the status asks the operator to disarm it."""
+    """Check that, at the end of a run, no corrupt member votes beside an intact majority, and the
+    CORRUPT alarm remains only if the status asks the operator to disarm it."""
     if fact.model is not None and (problem := corruption_problem(fact, fact.model)):
         yield f"{problem}; why() says: {why(fact.model, fact.now)}"
 
@@ -117,11 +120,11 @@ def corruption_problem(fact: Settled, model: Model) -> str:
 
 @oracle(Invariant.CORRUPTION, BackupCompleted)
 def damage_is_not_backed_up(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
-    """Check that no backup with a wrong value is accepted if the scheduler could have known.
+    """Check that no backup with corrupt data is accepted if the scheduler could have known.
 
-    It could if the member was marked when the backup began, or if an intact majority was there to
-    compare with.  A leftover's snapshot is exempt because it only preserves lost writes, and so is
-    a member that the operator has named as the seed.
+    It could if the member was marked as corrupt when the backup began, or if an intact majority was
+    there to compare with.  A former member's snapshot (`leftover`) is exempt because it only
+    preserves lost writes.  So is a member that the operator has asked to reseed from.
     """
     if (
         not fact.damaged
@@ -138,9 +141,9 @@ def damage_is_not_backed_up(ledger: Ledger, fact: BackupCompleted) -> Iterator[s
 
 @oracle(Invariant.CORRUPTION, Stored)
 def the_marked_are_no_seeds(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that the data of a member that was marked becomes a seed only if an operator has named
-    it."""
-    # Marked means saved as corrupt.  The seed is the member whose data a reseed uses.
+    """Check that a reseed uses the data of a member that was marked as corrupt only if an operator
+    has named that member."""
+    # With a restore `point`, the data comes from a backup and not from the member.
     reseed = fact.record.reseed
     damage = ledger.damage
     if reseed is None or reseed.stage is not ReseedStage.SEEDING or reseed.point is not None:

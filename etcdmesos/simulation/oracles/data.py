@@ -48,10 +48,11 @@ def leaders_hold_every_write(ledger: Ledger, fact: LeaderElected) -> Iterator[st
 def acknowledged_writes_are_kept(
     ledger: Ledger, fact: ClusterAnnounced | WriteAcknowledged | CopyDestroyed | DataAtRest
 ) -> Iterator[str]:
-    """Check that no acknowledged write is lost, except as the module's docstring allows.
+    """Check that an acknowledged write is lost only if faults made all its copies unavailable, or
+    an operator accepted the loss.  The module's docstring has the exact rules.
 
-    A new cluster is checked when clients first use it, against the copies that existed when its
-    seed command was sent.
+    A new cluster is checked when clients first use it, against the disks and backups that existed
+    when the scheduler sent the command to start it.
     """
     if isinstance(fact, CopyDestroyed):
         yield from _check_destroyed_copy(ledger, fact)
@@ -71,10 +72,12 @@ def _check_initial_data(ledger: Ledger, cluster: str) -> Iterator[str]:
     auto_restore = began.from_backup and ledger.settings.restore.automatic
 
     def usable(copy: Copy, write: WriteAcknowledged) -> bool:
+        """Return whether the scheduler should have recovered `write` from this disk or backup."""
         if any(
             _consent_covers(ledger, consent, began, copy, write) for consent in beginning.accepted
         ):
             return False
+        # `destroyed` means by etcd-mesos, which is no excuse.  `away` is seconds unreachable.
         return copy.destroyed or (copy.away < timeout and (copy.reachable or not auto_restore))
 
     lost = [
@@ -123,15 +126,19 @@ def _check_destroyed_copy(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
 
 
 def _keys_without_other_copy(fact: CopyDestroyed, writes: Iterable[WriteAcknowledged]) -> list[str]:
+    """Return the keys of those `writes` that only the destroyed data directory had."""
     only_here = fact.copy.keys.difference(*(other.keys for other in fact.others))
     return [write.key for write in writes if write.key in only_here]
 
 
 @oracle(Invariant.NEWEST_COPY, CopyDestroyed)
 def lost_writes_stay_recoverable(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
-    """Check that the last copy of writes that the cluster lacks is never destroyed, however old it
-    is, unless an operator has released it, or has rolled those writes back and got an undo for
-    them."""
+    """Check that etcd-mesos never destroys the last data directory with writes that a reseed or
+    restore has lost, however old it is.
+
+    It may if an operator has released that data, has requested an uninstall, or has rolled those
+    writes back and got an undo backup for them.
+    """
     data = ledger.data
     writes = ledger.acknowledged.values()
     lacking = (w for w in writes if data.was_left_behind(w) and w.key not in data.rolled_back)
@@ -158,10 +165,11 @@ def _check_data_at_rest(ledger: Ledger, fact: DataAtRest) -> Iterator[str]:
     missing = [write for write in ledger.acknowledged.values() if write.key not in fact.keys]
     if lost := [w.key for w in missing if w.cluster == fact.cluster or w.key in inherited]:
         yield f"cluster {fact.cluster} has lost {_describe_lost_writes(ledger, lost)}"
-    # A seed took writes, and an earlier cluster serves again.
+    # Find writes that a reseed's new cluster took before it was discarded for an earlier one.
     gone = [w for w in required if w.key not in fact.keys and data.position(w.cluster) > position]
 
     def usable(copy: Copy, write: WriteAcknowledged) -> bool:
+        """Return whether the scheduler should have recovered `write` from this disk or backup."""
         if any(_seed_abandoned(ledger, consent, write) for consent in data.accepted):
             return False
         return copy.destroyed or copy.longest_away < ledger.settings.reseed_timeout
@@ -202,6 +210,7 @@ def intact_majorities_are_kept(ledger: Ledger, fact: ClusterBegan) -> Iterator[s
 
     A majority is intact if a restart, time or disk space would give it a quorum.
     """
+    # A request for a restore excuses only a cluster that was made from a backup.
     requests = (consent.fact.request for consent in ledger.data.accepted)
     if ledger.data.announced is None or any(
         fact.from_backup or "restore" not in request for request in requests

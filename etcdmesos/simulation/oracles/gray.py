@@ -51,4 +51,5 @@ def slow_disks_cause_no_repair(ledger: Ledger, fact: RepairBegun) -> Iterator[st
 
 
 def _plus_detection_time(ledger: Ledger, seconds: float) -> float:
+    """Return `seconds` plus the time that the scheduler's probes may need to notice a change."""
     return seconds + PROBES_TO_NOTICE * ledger.settings.probe_interval

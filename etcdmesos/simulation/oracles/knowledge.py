@@ -289,6 +289,7 @@ def _on_leadership_lost(
 
 
 def _on_framework_refused(knowledge: SchedulerKnowledge, _: e.FrameworkRefused) -> None:
+    """Note that another scheduler has taken over the framework, so this one must not subscribe."""
     knowledge.failed_over = True
 
 
@@ -389,12 +390,14 @@ def _note_quorum_members(
 
 
 def _on_executor_message(knowledge: SchedulerKnowledge, event: e.ExecutorSaid) -> None:
+    """Keep the latest state report from each task's executor."""
     message = decode(event.data)
     if isinstance(message, Report):
         knowledge.reports[message.task_id] = message
 
 
 def _on_member_list(knowledge: SchedulerKnowledge, event: e.MembersListed) -> None:
+    """Keep etcd's member list, which may be stale if a membership change is in progress."""
     knowledge.member_list = event.members
     knowledge.member_list_current = knowledge.pending_change is None
 

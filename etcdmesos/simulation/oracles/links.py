@@ -108,11 +108,11 @@ def subscribes_after_takeover(ledger: Ledger, fact: CommandSent) -> Iterator[str
 
 @oracle(Invariant.INTENT, EtcdStarted)
 def executors_obey_the_highest_epoch(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
-    """Check that no executor starts etcd for an epoch below the highest that it has seen.
+    """Check that no executor starts etcd for a deposed scheduler, which has a lower epoch.
 
-    The epoch is that of the launch, or of the certificate that the executor waited for.  Seed
-    members and members that have run before start on a command, which `the_deposed_order_nothing`
-    checks.
+    The epoch is that of the launch, or of the TLS certificate that the executor waited for.  The
+    first member of a reseed or restore, and members that have run before, start on a command
+    instead, which `the_deposed_order_nothing` checks.
     """
     reseed = ledger.seeds.get(fact.generation)
     is_seed = reseed is not None and reseed.seed == fact.member
@@ -126,7 +126,7 @@ def executors_obey_the_highest_epoch(ledger: Ledger, fact: EtcdStarted) -> Itera
 
 @oracle(Invariant.INTENT, ExecutorCommandReceived)
 def the_deposed_order_nothing(_ledger: Ledger, fact: ExecutorCommandReceived) -> Iterator[str]:
-    """Check that no executor obeys a command with an epoch below the highest that it has seen."""
+    """Check that no executor obeys a deposed scheduler, whose epoch is below the highest seen."""
     if fact.recorded and fact.epoch < fact.epoch_seen:
         yield f"{fact.executor} accepts a command of epoch {fact.epoch} after {fact.epoch_seen}"
 
@@ -144,7 +144,7 @@ def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
         return
     for command in fact.step.commands:
         if isinstance(command, Kill) and record.member_of_task(command.task_id) is None:
-            continue  # a stray
+            continue  # a task that belongs to no member may still be killed
         if isinstance(command, Shutdown) and record.member_of_task(command.executor_id) is None:
             continue
         if isinstance(command, MUTATING_COMMANDS) and not isinstance(command, SendMessage):
@@ -153,7 +153,8 @@ def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 
 @oracle(Invariant.LINKS, Stepped)
 def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str]:
-    """Check that a change requires the record, a subscription and a finished reconciliation.
+    """Check that a scheduler changes the cluster only after it has loaded its record, subscribed to
+    Mesos and reconciled its tasks.
 
     A bootstrap also requires the master's state.  Sending a certificate is not a change.
     """
@@ -301,7 +302,8 @@ def changes_follow_a_write(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
 
 @oracle(Invariant.FENCED, MasterCallExecuted)
 def the_deposed_are_not_obeyed(ledger: Ledger, fact: MasterCallExecuted) -> Iterator[str]:
-    """Check that the launches and kills that the master executes match the saved record.
+    """Check that the master executes no launch or kill that contradicts the saved record, as one
+    from a deposed scheduler would.
 
     A delayed launch is excused if a scheduler has requested the task's kill in the meantime.
     """
@@ -332,7 +334,7 @@ def the_deposed_are_not_obeyed(ledger: Ledger, fact: MasterCallExecuted) -> Iter
 
 @oracle(Invariant.LIVENESS, Settled)
 def one_leads(_ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, exactly one scheduler considers itself active."""
+    """Check that exactly one scheduler considers itself active at the end of a run."""
     if fact.leaders != 1:
         yield f"{fact.leaders} schedulers consider themselves active"
 
@@ -364,7 +366,7 @@ RESTORE_STAGE_BY_COMMAND = {
 
 @oracle(Invariant.INTENT, CommandSent)
 def orders_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
-    """Check that hold and seed commands are sent only after the record shows them."""
+    """Check that each reseed or restore command to an executor matches the saved record."""
     # A reseed sends these to executors: Hold stops etcd, and Seed starts the new cluster.
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, SendMessage) or record is None:
@@ -372,6 +374,7 @@ def orders_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     command = orders.decode(fact.command.data)
     if not isinstance(command, orders.ReseedOrder):
         return
+    # A former member may be stopped, and its data inspected, without a saved reseed.
     if record.leftover_of_task(command.task_id) and isinstance(
         command, orders.Hold | orders.MeasureCopy
     ):

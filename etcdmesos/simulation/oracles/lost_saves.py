@@ -155,4 +155,5 @@ def _follow_framework(ledger: Ledger, record: Record) -> None:
 
 
 def _framework_fields(ledger: Ledger) -> dict[str, Any]:
+    """Return the ledger's fields that apply only to the current Mesos framework, by name."""
     return {name: getattr(ledger, name) for name in PER_FRAMEWORK}

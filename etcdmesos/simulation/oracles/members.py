@@ -170,8 +170,8 @@ def members_are_few_and_apart(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.SIZE, CommandSent)
 def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
-    """Check that a launch, with the tasks that may be running, fits the size and shares no
-    agent."""
+    """Check that a launch does not raise the number of possibly running members above the limit, or
+    put two on one agent where that is forbidden."""
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, Launch) or record is None:
         return
@@ -216,8 +216,8 @@ def etcds_are_apart(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
 
 @oracle(Invariant.BOOTSTRAP, Stored)
 def served_is_for_ever(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that `served` is never reset, and that only a seed changes the generation after it."""
-    # `served` means that the cluster has had clients.  Only a reseed or restore may replace it.
+    """Check that the record never forgets that the cluster has served clients, and that only a
+    reseed or restore replaces such a cluster."""
     before, after = ledger.saved_record, fact.record
     if before is None or not before.served:
         return
@@ -239,8 +239,10 @@ def _seeding_generations(record: Record) -> Iterator[int]:
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
 def serving_is_noted(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
-    """Check that the step that sees a member of the recorded cluster serve records that it has
-    served."""
+    """Check that the scheduler sets `record.served` as soon as a probe shows a serving voter.
+
+    That flag prevents a second, empty bootstrap.
+    """
     event = fact.event
     record = fact.before.record
     if not isinstance(event, MemberProbed) or not fact.before.store.loaded:
@@ -255,10 +257,8 @@ def serving_is_noted(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 
 @oracle(Invariant.BOOTSTRAP, EtcdStarted)
 def nothing_grows_beside_written_data(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
-    """Check that no new cluster starts after a write was acknowledged, except from a saved seed.
-
-    No member may bootstrap another cluster then.
-    """
+    """Check that, once a write was acknowledged, another cluster starts only through a saved reseed
+    or restore, and never through a bootstrap."""
     if fact.member == NAMESAKE:
         return  # another framework's member may restart once more after its teardown
     known_cluster = any(
@@ -319,7 +319,7 @@ TARGET_WAIT_SECONDS = 60.0
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
 def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
-    """Check that no cluster starts empty, or reuses -restore-from, beside an earlier one's backup.
+    """Check that no cluster starts empty, or reuses -restore-from, if an earlier one left backups.
 
     This covers backups with the same framework name, unless their cluster was uninstalled, restored
     from, or abandoned by the operator.
@@ -332,6 +332,7 @@ def no_bootstrap_beside_backups(ledger: Ledger, fact: Stepped) -> Iterator[str]:
         backups = knowledge.catalogue.backups
         ended_origins = set(knowledge.catalogue.uninstalled)
     elif fact.now < knowledge.catalogue_requested_at + TARGET_WAIT_SECONDS:
+        # The scheduler should still be waiting for the list, so judge it by what really exists.
         backups = tuple(ledger.restores.verified_backups.values())
         ended_origins = set()
     else:
@@ -402,8 +403,8 @@ def _count_started_members(
 
 @oracle(Invariant.OUTSIDE, Stored)
 def nothing_is_seeded_beside_outsiders(_ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that no seed member is recorded while an external member votes, unless it was declared
-    dead."""
+    """Check that no reseed starts its new cluster while the old one has a voter outside Mesos,
+    which the scheduler cannot stop, unless that voter was declared dead."""
     reseed = fact.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.SEEDING:
         return
@@ -430,8 +431,10 @@ def the_last_outsider_stays(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
 
 @oracle(Invariant.OUTSIDE, Stored)
 def outsiders_are_exchanged_one_by_one(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that no member is added while there are too many voters: external members leave
-    first."""
+    """Check that no member is added while there are too many voters and some run outside Mesos.
+
+    One of those must leave first.
+    """
     record = fact.record
     before = ledger.saved_record
     if before is None or not _external_voters(record):
@@ -510,7 +513,7 @@ def it_says_why(ledger: Ledger, fact: Stepped) -> Iterator[str]:
 
 
 def _is_sampled(ledger: Ledger, fact: Stepped, name: str) -> bool:
-    """Return whether the oracle `name` should check this step."""
+    """Return whether the oracle `name` checks this step: every phase change, else a sample."""
     changed = fact.step.model.phase != fact.before.phase
     return changed or ledger.checks[name] % SAMPLE_EVERY_STEPS == 1
 

@@ -14,8 +14,8 @@ SERVES_WITHIN_SECONDS = 90.0
 
 @oracle(Invariant.PROXY, ProxyServed, Stored)
 def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) -> Iterator[str]:
-    """Check that no write through the proxy reaches another framework's cluster, a seed that is
-    then abandoned, or a cluster whose successor this proxy has already served."""
+    """Check that no write through the proxy reaches the wrong cluster: another framework's, that of
+    a reseed or restore that is later abandoned, or one whose successor it has already served."""
     if isinstance(fact, Stored):
         yield from _abandoned_seeds(ledger, fact.record.cluster_id)
         return

@@ -301,7 +301,7 @@ REPLACEMENT_PHASES = ("healthy", "degraded", "reconfiguring")
 
 @oracle(Invariant.DRAINED, EndedByKill)
 def the_drained_serve_on(ledger: Ledger, fact: EndedByKill) -> Iterator[str]:
-    """Check that no executor ends its task for a KILL that no scheduler has asked for."""
+    """Check that an executor exits on a KILL only if a scheduler sent it, not a draining agent."""
     if not any(
         fact.executor in knowledge.last_kill_at
         for knowledge in ledger.knowledge_by_process.values()
@@ -345,9 +345,9 @@ def machines_are_left_in_time(ledger: Ledger, fact: Stepped) -> Iterator[str]:
 
 @oracle(Invariant.UNDONE, CommandSent)
 def the_way_back_leads_back(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
-    """Check that members get their previous resources while a rollout is being undone.
+    """Check that members get their previous resources while a settings rollout is being undone.
 
-    After the rollout has stopped, no member may be launched with its settings.
+    After the rollout has stopped, no member may be launched with its new settings.
     """
     record = ledger.record_of(fact.process)
     if not isinstance(fact.command, Launch) or record is None or record.rollout is None:
@@ -365,7 +365,8 @@ def the_way_back_leads_back(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
 
 @oracle(Invariant.UNDONE, Stored)
 def the_way_back_has_an_end(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that a rollout counts as undone only when every voter has its previous resources."""
+    """Check that a settings rollout counts as undone only when all voters have their old
+    resources."""
     rollout = fact.record.rollout
     before = ledger.saved_record
     if rollout is None or rollout.stopped != UNDONE or _is_rollout_undone(before):

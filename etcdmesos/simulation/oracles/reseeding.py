@@ -153,10 +153,10 @@ def reseeds_wait_for_data(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.RESEED, Stored)
 def others_are_dead_or_held(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that a seed member is chosen only when the old quorum cannot serve, or may be risked.
+    """Check that a reseed starts its new cluster only if the old one cannot serve any more.
 
-    A reseed is proven safe if the voters that are neither dead nor held cannot form a quorum.
-    Otherwise the policy or an operator must allow it, and Mesos must report those voters as
+    That is proven if too many old voters are dead or stopped to form a quorum.  Without proof, the
+    policy or an operator must accept the risk, and Mesos must report the other voters as
     unreachable.
     """
     before = ledger.saved_record.reseed if ledger.saved_record is not None else None
@@ -246,8 +246,8 @@ def reseeds_are_told(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.SEED, Stored)
 def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that the seed has the most up-to-date log of all held voters that have not failed, and
-    are not marked as corrupt."""
+    """Check that a reseed uses the stopped voter with the most up-to-date raft log, leaving out
+    those that have failed or are marked as corrupt."""
     before = ledger.saved_record.reseed if ledger.saved_record is not None else None
     record = fact.record
     reseed = fact.record.reseed
@@ -277,16 +277,16 @@ def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.SEED, EtcdStarted)
 def the_held_stay_down(_ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
-    """Check that no etcd is started on the data of a member that is held."""
-    # Held means that the scheduler has told the executor to keep etcd stopped.
+    """Check that an executor starts no etcd while the scheduler has told it to keep etcd
+    stopped."""
     if fact.held:
         yield f"{fact.executor} starts etcd while its member is held"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
 def holds_come_before_seeds(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
-    """Check that no quorum of the old cluster runs when a proven safe seed starts."""
-    # The seed is a reseed's first member.  `proven` claims that the old quorum is stopped.
+    """Check that no quorum of the old cluster runs when a reseed starts its first member."""
+    # This applies only if the scheduler claims (`proven`) that the old quorum is stopped.
     record = ledger.saved_record
     reseed = ledger.seeds.get(fact.generation)
     if record is None or reseed is None or not reseed.proven:
@@ -306,10 +306,10 @@ def holds_come_before_seeds(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
 
 @oracle(Invariant.SEED, EtcdStarted)
 def seeds_are_new_clusters(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
-    """Check that a seed starts with a new cluster ID, and with itself as the only voter.
+    """Check that a reseed's first member (the seed) starts as the only voter of a new cluster ID.
 
-    It must be the saved seed member of its generation.  If it is proven safe, no other seed may
-    run.
+    It must be the member that the record names.  If the reseed is marked as proven safe, the seed
+    of no other attempt may run.
     """
     record = ledger.saved_record
     if record is None or not record.served or not ledger.is_attempt(fact.generation):
@@ -335,7 +335,8 @@ def seeds_are_new_clusters(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
 
 @oracle(Invariant.SEED, EtcdStarted, ClusterForced)
 def only_copies_are_forced(_ledger: Ledger, fact: EtcdStarted | ClusterForced) -> Iterator[str]:
-    """Check that --force-new-cluster is only ever run on a copy."""
+    """Check that --force-new-cluster runs only on a copy, never on a member's own data
+    directory."""
     if isinstance(fact, ClusterForced):
         if fact.own:
             yield f"--force-new-cluster is run on {fact.path}"
@@ -345,7 +346,7 @@ def only_copies_are_forced(_ledger: Ledger, fact: EtcdStarted | ClusterForced) -
 
 @oracle(Invariant.SEED, Stored)
 def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that a new cluster replaces the old one only after its seed member was verified.
+    """Check that a reseed or restore completes only after its new cluster's member was verified.
 
     The scheduler must have seen it be the leader, list only itself, and commit.
     """
@@ -381,7 +382,8 @@ def announced_when_verified(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.SEED, Stored)
 def attempts_have_their_own_generations(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that each reseed attempt, and each release of the holds, gets a new generation."""
+    """Check that each reseed attempt, and each cancellation of one, gets a new generation
+    number."""
     before = ledger.saved_record
     reseed = fact.record.reseed
     if before is None or reseed is None:
@@ -409,10 +411,10 @@ def attempts_have_their_own_generations(ledger: Ledger, fact: Stored) -> Iterato
 def what_is_set_aside_is_kept(
     ledger: Ledger, fact: DataMoved | DataRemoved | Settled
 ) -> Iterator[str]:
-    """Check that data that was set aside is unchanged when it is moved back, and at the end.
+    """Check that an old data directory that an executor has moved to "aside/" stays unchanged.
 
-    Only a failed seed's data may be deleted.  Other data is kept until the cluster has been healthy
-    for a day, which is longer than any run.
+    It is compared when it is moved back, and at the end of the run.  Only a failed reseed's new
+    data may be deleted.  The rest is kept for a day of good health, which is longer than any run.
     """
     if isinstance(fact, DataRemoved):
         if fact.path in ledger.set_aside_data and "/failed-" not in fact.path:

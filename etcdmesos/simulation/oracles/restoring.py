@@ -157,10 +157,10 @@ def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.RESTORE, Stored)
 def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator[str]:
-    """Check that a restore stops a running cluster only after a request to this scheduler.
+    """Check that a running cluster is rolled back to a backup only on a request to this scheduler.
 
-    The backup must have been read back, and a verified undo backup must have all earlier
-    acknowledged writes.
+    The scheduler must have read that backup back intact.  It must also have a verified backup for
+    undoing the rollback, with all writes that were acknowledged before the request.
     """
     before = ledger.saved_record
     reseed = fact.record.reseed
@@ -397,8 +397,7 @@ def _is_unchanged(member: Member, lost: Member) -> bool:
 
 @oracle(Invariant.RESTORE, Settled)
 def the_restored_have_it_all(ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, the serving cluster holds every key of the backup that it was made
-    from."""
+    """Check that, at the end of a run, a restored cluster still has every key of its backup."""
     generation = (
         ledger.first_generation(ledger.saved_record.generation) if ledger.saved_record else 0
     )

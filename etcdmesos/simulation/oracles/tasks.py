@@ -84,7 +84,7 @@ def shutdowns_follow_a_kill(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
         record is not None and record.leftover_of_task(fact.command.executor_id) is not None
     )
     if is_leftover or fact.command.executor_id in ledger.unconfirmed_holds:
-        return  # it did not confirm a hold
+        return  # it is a former member, or has not confirmed that its etcd is stopped
     knowledge = ledger.knowledge_of(fact.process)
     settings = ledger.settings
     # A member's executor has the id of its task.
@@ -100,7 +100,7 @@ def shutdowns_follow_a_kill(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
 
 @oracle(Invariant.STRAYS, Settled)
 def no_stray_survives(_ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, every running task is in the record."""
+    """Check that every task that runs at the end of a run is in the record."""
     model = fact.model
     if model is None or model.store.rebuilding:
         return
@@ -111,7 +111,7 @@ def no_stray_survives(_ledger: Ledger, fact: Settled) -> Iterator[str]:
 
 @oracle(Invariant.STRAYS, Settled)
 def former_members_are_stopped(ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, a task that is kept for the data of a former member runs no etcd."""
+    """Check that, at the end of a run, tasks that only keep a former member's data run no etcd."""
     for leftover in fact.model.record.leftovers if fact.model is not None else ():
         if leftover.task.id in fact.alive and leftover.task.executor_id in ledger.running_etcds:
             yield f"{leftover.name} is no longer a member, but its etcd still runs"
@@ -155,7 +155,7 @@ def acknowledges_what_it_took_in(_ledger: Ledger, fact: Stepped) -> Iterator[str
 
 @oracle(Invariant.UPDATES, Settled)
 def updates_reach_their_agents(_ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, each agent has its executors' last status updates."""
+    """Check that each executor's last status update has reached its agent by the end of a run."""
     for executor in fact.unsaid:
         yield f"the last update of {executor} never reached its agent"
 

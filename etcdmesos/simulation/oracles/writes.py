@@ -31,7 +31,8 @@ from etcdmesos.simulation.simulated.operator import NEEDS_RESEED
 
 @oracle(Invariant.RESEED, Settled)
 def losses_are_admitted(ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that a reseed loses only writes above the seed's commit index and reported revision."""
+    """Check that a reseed loses no write that its source member had committed, and none up to the
+    revision that it reports as preserved."""
     if fact.keys is None:
         return
     for generation, reseed in ledger.committed_reseeds.items():
@@ -159,6 +160,7 @@ def _blocked_by_a_split(fact: Settled, model: Model) -> bool:
 
 
 def _reason_codes(fact: Settled, model: Model) -> set[Code]:
+    """Return the codes of the reasons that the scheduler's status gives at the end of a run."""
     return {reason.code for reason in reasons(model, fact.now)}
 
 
@@ -251,6 +253,7 @@ def only_the_sound_count(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]
 @oracle(Invariant.BACKUPS, BackupCompleted)
 def survivors_are_marked(ledger: Ledger, fact: BackupCompleted) -> Iterator[str]:
     """Check that exactly the snapshots that were taken without a quorum are marked as such."""
+    # Without a quorum, a backup uploads a snapshot that a survivor has kept in its sandbox.
     kept = fact.manifest.name in ledger.backups.from_kept_snapshots
     if kept is not fact.manifest.survivor:
         yield (
@@ -327,7 +330,8 @@ def old_ones_go_after_newer_ones_count(ledger: Ledger, fact: BackupRemoved) -> I
 
 @oracle(Invariant.BACKUPS, Settled)
 def backups_go_on(ledger: Ledger, fact: Settled) -> Iterator[str]:
-    """Check that, at rest, no backup is stuck, and the next one is due within an interval."""
+    """Check that, at the end of a run, no backup is stuck and the next is due within an
+    interval."""
     settings = ledger.settings.backups
     if settings is None or fact.model is None or fact.model.phase != "healthy":
         return
