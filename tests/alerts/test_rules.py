@@ -24,7 +24,7 @@ def test_prometheus_accepts_the_rules():
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_exactly_the_expected_alerts_fire(name):
+def test_each_scenario_fires_exactly_its_expected_alerts(name):
     case = CASES[name]
     job = case.scrape()
     assert_alerts(job, pages=case.pages, tickets=case.tickets)
@@ -48,12 +48,12 @@ def test_crashes_page_within_ten_minutes_and_planned_restarts_do_not(name, chang
     assert_alerts(job, other, pages=case.pages, tickets=case.tickets)
 
 
-def test_schedulers_serve_the_start_time_that_reveals_a_restart():
+def test_schedulers_export_the_process_start_time_metric():
     for pages in CASES["takeover"].scrape().scrapes.values():
         assert "\nprocess_start_time_seconds " in pages[0]
 
 
-def test_a_standby_that_keeps_changing_its_address_without_responding_pages():
+def test_crash_loop_alert_fires_for_a_silent_standby_whose_address_keeps_changing():
     job = scrape_timelines("A", "S" + " ." * 10, changing_instance=True)
     assert_alerts(job, pages="EtcdSchedulerCrashLooping")
 
@@ -81,7 +81,7 @@ def test_a_target_label_named_role_changes_no_alert(role):
     assert_alerts(job("A", "."), tickets="EtcdNoStandby")
 
 
-def test_no_alert_selects_the_role_label_that_a_target_can_replace():
+def test_no_alert_rule_filters_the_role_metric_by_label():
     assert not [rule["alert"] for rule in RULES if "etcd_mesos_role{" in rule["expr"]]
 
 

@@ -38,7 +38,7 @@ def test_applications_survive_the_replacement_of_all_members(etcd, check_undistu
     check_undisturbed()
 
 
-def test_applications_survive_a_rollout(etcd, check_undisturbed):
+def test_applications_survive_a_rolling_restart_of_etcd(etcd, check_undisturbed):
     """The applications work after the scheduler and every member have restarted."""
     etcd.start("-etcd-option=snapshot-count=4321")
     etcd.ctl("rollout", "start", "-wait")
@@ -127,7 +127,9 @@ def test_failsafe_mode_keeps_the_postgresql_primary_during_a_reseed(etcd, kubern
     assert database.state() == before
 
 
-def test_restore_over_a_running_cluster_keeps_the_current_primary(etcd, kubernetes, database):
+def test_restoring_over_a_running_etcd_cluster_keeps_the_postgresql_primary(
+    etcd, kubernetes, database
+):
     """Kubernetes forgets the newer objects.  The backup predates a switchover, but without its
     lock the former primary stays a replica, even if it is the first to find the lock free."""
     database.configure(failsafe_mode=True)

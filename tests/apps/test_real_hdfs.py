@@ -53,7 +53,7 @@ class TestContract(BackupTargetContract):
         return lambda: target(path)
 
 
-def test_a_file_is_read_from_another_replica(caplog):
+def test_a_file_is_read_from_another_replica_if_a_datanode_is_down(caplog):
     caplog.set_level("INFO", "etcdmesos")
     assert read(target("/earlier"), "x.db") == b"three replicas"
     assert f"DataNode {STOPPED}:9864" in caplog.records[0].reason
@@ -86,7 +86,7 @@ def test_backups_are_private_until_they_are_shared_as_the_manual_says(hdfs, path
             read(target(path, "stranger").below(folder), "1.seg")
 
 
-def test_a_lost_cluster_is_restored_from_its_backup_and_log(path, tmp_path):
+def test_a_lost_cluster_is_restored_from_its_backup_and_change_log(path, tmp_path):
     with cluster(tmp_path, f"-backup-url=hdfs://etcd@{NAMENODE}{path}", size=1) as here:
         here.etcdctl("put", "in-snapshot", "1")
         here.back_up()

@@ -50,7 +50,7 @@ def parse(file):
     ],
     ids=["plain", "bom", "utf-16", "tabs", "no-break spaces", "markers"],
 )
-def test_a_file_means_the_same_as_flags_however_it_was_saved(parse, content):
+def test_a_config_file_gives_the_same_settings_whatever_editor_saved_it(parse, content):
     assert to_config(SchedulerConfig, parse(content)) == SchedulerConfig(
         master="127.0.0.1:1",
         cluster_name="shop",
@@ -80,7 +80,7 @@ def test_the_config_flag_overrides_the_config_environment_variable(file):
     assert scheduler_flags.parse(["-config="], environment)["cluster_name"] == "default"
 
 
-def test_only_paths_in_the_file_are_relative_to_it(parse, tmp_path):
+def test_relative_paths_in_the_config_file_but_not_in_flags_start_at_its_folder(parse, tmp_path):
     values = parse("log-dir: log\netcd-bin: /etcd\nca-key-file: ''", "-ca-cert-file=ca.crt")
     paths = [values[key] for key in ("log_dir", "etcd_bin", "ca_key_file", "ca_cert_file")]
     assert paths == [f"{tmp_path}/log", "/etcd", "", "ca.crt"]

@@ -57,7 +57,7 @@ def test_bad_keys_are_refused_at_the_start_and_never_shown(arguments: list[str],
     assert KEY.private[16:40] not in str(raised.value)
 
 
-def test_keys_that_do_not_fit_together_get_a_warning() -> None:
+def test_a_backup_private_key_without_its_public_key_gets_a_warning() -> None:
     def warned(*arguments: str) -> str:
         return "".join(parsed(*arguments).warnings())
 

@@ -103,7 +103,9 @@ def test_early_releases_of_3_5_get_only_options_that_they_have(release) -> None:
         ),
     ],
 )
-def test_an_option_is_given_once_under_a_name_that_the_version_has(version, own, names) -> None:
+def test_etcd_gets_the_snapshot_catchup_option_once_under_a_name_its_version_knows(
+    version, own, names
+) -> None:
     """3.6 refuses the old and the new name together."""
     spec = evolve(SPEC, options=own)
     given = command_line(spec, "data", key_file="", memory=1 << 31, disk=0, version=version)
@@ -133,7 +135,7 @@ def test_an_option_that_keeps_a_member_from_serving_is_refused_by_name(version, 
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_valid_member_passes_the_trial_with_and_without_tls(
+def test_a_trial_start_of_etcd_with_valid_options_succeeds_with_and_without_tls(
     version, authority, tmp_path, monkeypatch, caplog
 ) -> None:
     """Files that exist only on agents are not required, and no files are left behind.

@@ -59,7 +59,7 @@ def test_an_ipv6_peer_gives_an_ipv6_address() -> None:
     ("given", "reached", "ends"),
     [("", "10.9.0.5", True), ("", "10.0.0.5", False), ("10.9.0.5", "10.9.0.5", False)],
 )
-def test_the_scheduler_stops_if_the_first_master_is_on_another_network(
+def test_scheduler_stops_if_it_guessed_its_own_address_on_another_network_than_the_master(
     given: str, reached: str, ends: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a power cut, it may start before any master and guess its address from ZooKeeper.

@@ -56,7 +56,9 @@ def test_the_error_for_a_missing_binary_lists_the_searched_places(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_tool_that_cannot_restore_is_never_used(version: str, tmp_path: Path) -> None:
+def test_an_etcdutl_or_etcdctl_that_cannot_restore_snapshots_is_never_used(
+    version: str, tmp_path: Path
+) -> None:
     """It is refused if a flag names it, and ignored if it is found next to etcd."""
     name = "etcdutl" if version >= "3.5" else "etcdctl"
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
@@ -78,7 +80,7 @@ def test_a_slow_restore_tool_is_an_error_instead_of_being_ignored(
         programs.find_restore_tool(tmp_path / "etcd", (3, 5, 30), etcdutl_bin="")
 
 
-def test_the_previous_etcd_stays_archived_across_scheduler_upgrades(
+def test_the_previous_etcd_binary_is_kept_across_scheduler_upgrades(
     tmp_path: Path,
 ) -> None:
     """Members that still use that etcd need it to restart after a power cut."""

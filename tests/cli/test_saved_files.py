@@ -74,7 +74,7 @@ def parse(folder: Path, certificate: bytes, key: bytes):
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_a_ca_is_read_however_it_was_saved(tmp_path, how) -> None:
+def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, how) -> None:
     """Members get only its certificate, without the rest of the file."""
     authority = parse(
         tmp_path, SAVED[how](MADE.certificate), SAVED[how](MADE.key)
@@ -84,7 +84,7 @@ def test_a_ca_is_read_however_it_was_saved(tmp_path, how) -> None:
 
 
 @pytest.mark.parametrize("how", SAVED)
-def test_client_tls_files_are_read_however_they_were_saved(tmp_path, how) -> None:
+def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, how) -> None:
     """These are the files of -mesos-ca-file, -zk-cert-file and similar flags."""
     files = [str(tmp_path / name) for name in ("ca.crt", "own.crt", "own.key")]
     for path, content in zip(files, (MADE.certificate, MADE.certificate, MADE.key), strict=True):

@@ -353,7 +353,7 @@ def test_listen_metrics_urls_is_refused_in_favour_of_plain_metrics() -> None:
     assert "use -plain-metrics" in refused("-etcd-option=--listen-metrics-urls=http://0.0.0.0:1")
 
 
-def test_other_options_reach_etcd() -> None:
+def test_etcd_option_flags_are_passed_on_in_order_with_two_dashes() -> None:
     """They keep their order, and get two dashes."""
     made = settings("-etcd-option=snapshot-count=5000", "-etcd-option=--heartbeat-interval=50")
     assert made.etcd_options == ("--snapshot-count=5000", "--heartbeat-interval=50")
@@ -370,7 +370,9 @@ def test_other_options_reach_etcd() -> None:
         (100_000, 2048 * MIB),
     ],
 )
-def test_the_quota_leaves_room_for_a_reseed(disk: int, quota: int) -> None:
+def test_the_default_etcd_quota_is_at_most_a_quarter_of_the_disk_limit(
+    disk: int, quota: int
+) -> None:
     """By default a quarter of the disk limit, less on a small disk, and at most etcd's default."""
     assert settings(f"-sandbox-disk-limit={disk}").quota_bytes == quota
 
@@ -481,7 +483,7 @@ def test_an_even_size_is_allowed_and_warned_of() -> None:
     assert warnings(parse("-cluster-size=5", "-zk-framework-persist=file:///x")) == []
 
 
-def test_a_record_in_memory_is_warned_of_once() -> None:
+def test_keeping_scheduler_state_only_in_memory_gets_one_warning() -> None:
     """Without a stored record, a restart orphans the tasks."""
     (line,) = warnings(parse())
     assert "-zk-framework-persist" in line
@@ -539,7 +541,7 @@ def test_zookeeper_urls_are_read_and_masked(tmp_path: Path) -> None:
     assert "secret-1" not in line
 
 
-def test_a_zookeeper_record_without_credentials_gets_a_warning() -> None:
+def test_storing_scheduler_state_in_zookeeper_without_credentials_gets_a_warning() -> None:
     (line,) = warnings(parse("-zk-framework-persist=zk://zk1/etcd"))
     assert line.startswith(
         "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite"

@@ -58,7 +58,9 @@ def test_usual_values_work_without_a_warning(flag, text, value):
         ("BACKUP_KEEP", "6m", "means 6 minutes: write 6mo"),
     ],
 )
-def test_a_likely_mistake_is_named_with_its_cause(name, text, cause):
+def test_a_suspicious_environment_value_gets_a_warning_that_names_the_likely_mistake(
+    name, text, cause
+):
     (line,) = warnings(**{f"ETCD_MESOS_{name}": text})
     assert line.startswith(f"ETCD_MESOS_{name}")
     assert cause in line

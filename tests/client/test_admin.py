@@ -88,7 +88,7 @@ def test_waiting_for_a_cancelled_operation_fails():
 
 
 @pytest.mark.parametrize("earlier_one", ["backup sent\nbackup counted", "backup failed no room"])
-def test_a_backup_from_before_the_request_does_not_end_the_wait(earlier_one):
+def test_waiting_for_a_backup_ignores_one_that_started_before_the_request(earlier_one):
     with connected("given healthy backups=yes\ncatalogue\nbackup opened") as (stage, client):
         operation = client.backup()
         stage.play(f"{earlier_one}\ntick 2")
@@ -112,7 +112,7 @@ def test_waiting_for_a_replacement_succeeds_even_if_another_member_has_since_fai
 
 
 @pytest.mark.parametrize("history", ["kept", "lost"])
-def test_a_wait_ends_after_a_failover(history):
+def test_waiting_for_a_backup_fails_if_another_scheduler_takes_over(history):
     with connected(BACKED_UP) as (stage, client):
         operation = client.backup()
         if history == "lost":
@@ -153,7 +153,7 @@ def test_a_restore_point_can_be_given_as_a_revision_a_datetime_or_a_string():
     assert [request.at for request in stage.requests] == expected
 
 
-def test_only_operations_need_the_token():
+def test_changes_need_the_admin_token_but_status_and_dry_runs_do_not():
     with connected(BACKED_UP, token="") as (stage, client):
         status = client.status()
         assert not client.dry_run.defrag().refused
@@ -166,7 +166,7 @@ def test_only_operations_need_the_token():
 
 
 @pytest.mark.parametrize(("code", "error"), [(409, Refused), (504, NoAnswer)])
-def test_a_rejection_is_a_certain_failure_but_a_gateway_timeout_is_not(code, error):
+def test_a_gateway_timeout_leaves_a_requests_outcome_unknown_but_a_rejection_does_not(code, error):
     problem = json.dumps({"title": "", "status": code, "detail": "the reason"}).encode()
     with closing(Server({"/stats": {"role": "leader", "why": ""}})) as scheduler:
         scheduler.on_call = lambda peer: peer.answer(f"{code} Error", problem)

@@ -74,7 +74,7 @@ def test_the_example_recovers_lost_writes(site, client, capsys):
     assert result.changed_since.first == (b"/orders/2",)
 
 
-def test_an_empty_selection_never_means_all_keys(site, client):
+def test_a_restore_with_an_empty_key_list_or_prefix_changes_no_keys(site, client):
     with plan_lost_writes(client, keys=[], overwrite=True) as plan:
         plan.apply()
     for selection in ({}, {"prefix": ""}, {"key": b""}):
@@ -84,7 +84,7 @@ def test_an_empty_selection_never_means_all_keys(site, client):
 
 
 @pytest.mark.parametrize("mistake", ["file:///backups", DirectoryTarget])
-def test_a_custom_target_must_be_an_object(mistake):
+def test_a_backup_target_of_the_wrong_type_is_refused(mistake):
     with pytest.raises(BadUsage, match="must be a Target object"):
         KeysConfig(backup_target=mistake)
 

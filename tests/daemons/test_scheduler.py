@@ -100,7 +100,7 @@ def test_the_standard_log_format_names_an_unreachable_master(config, caplog):
         assert config.master in until(failures, "the failure is logged")[0]
 
 
-def test_a_stop_before_the_start_is_not_lost(config):
+def test_a_scheduler_that_is_stopped_before_it_starts_exits_cleanly(config):
     scheduler = Scheduler(config)
     scheduler.stop()
     with scheduler:
@@ -129,7 +129,7 @@ def test_a_failed_start_closes_the_store(config, tmp_path):
         store.load()
 
 
-def test_the_record_of_another_cluster_is_bad_usage(config):
+def test_the_scheduler_refuses_the_stored_state_of_another_cluster(config):
     store = MemoryStore()
     store.save(evolve(RECORD, cluster_name="other"))
     with pytest.raises(BadUsage, match="other"):

@@ -108,7 +108,7 @@ def test_a_proxy_survives_sighup_during_imports_and_is_ready_without_a_cluster(
     assert service.end(signal.SIGTERM) == 0
 
 
-def test_a_reload_does_not_wait_for_a_pipe(start, tmp_path, monkeypatch):
+def test_a_reload_does_not_block_if_the_config_file_is_a_named_pipe(start, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # a socket's path must be short
     os.mkfifo("config")
     os.mkfifo("user")
@@ -119,7 +119,7 @@ def test_a_reload_does_not_wait_for_a_pipe(start, tmp_path, monkeypatch):
     assert "no restart is needed" in service.reload()
 
 
-def test_an_address_that_does_not_exist_yet_gives_status_1(start):
+def test_daemons_exit_with_status_1_if_the_host_lacks_their_listen_address(start):
     for service in (
         start(*scheduler("-address=192.0.2.1")),
         start(PROXY, "-front=tcp", "-listen-client-urls=http://192.0.2.1:2379"),

@@ -174,7 +174,7 @@ def test_the_command_exits_although_every_server_is_silent(config):
     assert checks_with("skipped", lines) == ["agents", "cluster"]
 
 
-def test_the_check_inspects_the_record_in_zookeeper_without_changing_it(config, zookeeper):
+def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(config, zookeeper):
     session, path = zookeeper
     znode = f"{path}/etcd-shop/record"
     ZooKeeperStore(session, path, "etcd-shop").save(evolve(RECORD, starts_from=Origin.BACKUP))

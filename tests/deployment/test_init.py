@@ -48,7 +48,7 @@ def test_the_generated_folder_still_gives_tls_and_encrypted_backups_after_it_is_
         assert secret not in public
 
 
-def test_the_off_site_files_have_the_targets_url_endpoint_and_secret(tmp_path):
+def test_the_files_that_init_says_to_keep_off_site_suffice_to_access_the_backups(tmp_path):
     east, west = tmp_path / "east", tmp_path / "west"
     east.mkdir()
     west.mkdir()
@@ -75,7 +75,7 @@ def test_the_umask_does_not_change_the_modes(tmp_path, umask):
 
 @pytest.mark.parametrize("name", ["backup.key", "scheduler.yaml"])
 @pytest.mark.parametrize("link", [False, True])
-def test_an_existing_file_stays_and_nothing_is_added(tmp_path, name, link):
+def test_init_fails_and_writes_nothing_if_one_of_its_files_already_exists(tmp_path, name, link):
     if link:
         (tmp_path / name).symlink_to("missing")
     else:
@@ -111,13 +111,13 @@ def test_an_invalid_flag_leaves_no_files_behind(tmp_path, monkeypatch, flag, err
     assert os.listdir() == ["short"]
 
 
-def test_without_zookeeper_the_record_is_local_and_the_output_says_so(tmp_path):
+def test_without_zookeeper_init_configures_a_local_state_file_and_says_so(tmp_path):
     output = init(tmp_path, *FLAGS, "-master=mesos1:5050")
     assert read(tmp_path).config.zk_framework_persist == f"file://{tmp_path}/record"
     assert f"file://{tmp_path}/record.\nThat allows no standby" in output
 
 
-def test_a_chosen_zookeeper_path_gets_no_password_that_would_lock_others_out(tmp_path):
+def test_init_adds_no_credentials_to_an_explicitly_given_zookeeper_path(tmp_path):
     init(tmp_path, *FLAGS, "-zk-framework-persist=zk://zk1/shared")
     assert not read(tmp_path).record_zookeeper.user
 
@@ -126,7 +126,7 @@ def test_a_chosen_zookeeper_path_gets_no_password_that_would_lock_others_out(tmp
     ("flags", "sizes"),
     [((), (4096, 512)), (("-volume-size=8GB",), (8192, 512)), (("-volume-size=0",), (0, 4096))],
 )
-def test_a_role_enables_volumes(tmp_path, flags, sizes):
+def test_init_enables_persistent_volumes_if_a_mesos_role_is_given(tmp_path, flags, sizes):
     init(tmp_path, *FLAGS, "-mesos-role=etcd", *flags)
     config = read(tmp_path).config
     assert (config.volume_size, config.sandbox_disk_limit) == sizes
@@ -144,7 +144,7 @@ def test_other_flags_reach_the_scheduler_unchanged(tmp_path):
     assert "-log-format" not in (tmp_path / "etcd-mesos-scheduler-010.service").read_text()
 
 
-def test_the_operators_files_are_copied_and_their_public_key_is_added(tmp_path):
+def test_init_copies_the_given_ca_and_secret_files_and_keeps_the_given_backup_public_key(tmp_path):
     old, new = tmp_path / "old", tmp_path / "new"
     init(old, *FLAGS)
     earlier = read(old)

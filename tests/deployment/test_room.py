@@ -89,7 +89,7 @@ DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
         ({"quota": {"cpus": 2}}, "cpus 2 left in its quota, but the members need 3"),
     ],
 )
-def test_a_lack_of_room_is_explained(case, cause):
+def test_the_check_gives_a_cause_and_a_remedy_if_the_members_do_not_fit_on_the_agents(case, cause):
     with pytest.raises(Problem, match=cause) as raised:
         room(**case)
     assert raised.value.remedy

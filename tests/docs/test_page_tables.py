@@ -52,11 +52,11 @@ def test_each_commands_section_lists_or_links_to_exactly_its_flags(heading):
         assert flag.required == (f"`-{flag.name}` is **required**" in text)
 
 
-def test_no_row_of_a_flag_repeats():
+def test_the_command_reference_has_no_duplicate_flag_rows():
     assert {*Counter(FLAG_ROW.findall(commands.page())).values()} == {1}
 
 
-def test_every_finding_and_reason_appears_once():
+def test_the_reference_page_of_status_codes_lists_each_code_exactly_once():
     page = codes.page()
     first_cells = " ".join(re.findall(r"(?m)^\| (`.*?) \|", section(page, "Findings")))
     assert sorted(re.findall(r"\w+", first_cells)) == sorted(kind.value for kind in FindingKind)

@@ -19,7 +19,7 @@ def test_the_architecture_page_links_to_every_statechart_and_the_safety_checks(t
     )
 
 
-def test_the_page_and_violations_number_invariants_in_one_sequence():
+def test_invariants_have_the_same_numbers_in_the_docs_and_in_violation_messages():
     page = (ROOT / "docs" / "internals/invariants.md").read_text()
     for number, invariant in enumerate(Invariant, 1):
         row = rf"^\| {number}( \(\S+\))? \| {re.escape(invariant.quote)} \|"
@@ -43,7 +43,7 @@ def test_released_identifiers_of_invariants_keep_their_meaning():
         ("change log", changes.FORMAT),
     ],
 )
-def test_every_version_of_a_format_has_a_row_with_its_commit(name, newest):
+def test_the_formats_page_lists_every_version_of_each_data_format_with_its_commit(name, newest):
     page = (ROOT / "docs" / "reference/formats.md").read_text()
     row = rf"^\| (?:{name}|\[{name}\]\S+) \| (\d+) \| `[0-9a-f]{{7,}}` \|"
     assert list(map(int, re.findall(row, page, re.MULTILINE))) == list(range(1, newest + 1))

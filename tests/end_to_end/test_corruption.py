@@ -59,7 +59,7 @@ def test_a_corrupt_leader_is_taken_out_of_service_and_replaced_and_its_data_is_k
 @pytest.mark.parametrize(
     "version", [VERSIONS[0], pytest.param(VERSIONS[-1], marks=pytest.mark.long)]
 )
-def test_writes_resume_after_an_alarm_of_etcds_own_check(tmp_path, version):
+def test_writes_resume_after_etcds_own_corruption_check_raises_an_alarm(tmp_path, version):
     flags = ("-etcd-option=experimental-corrupt-check-time=2s",)
     with cluster_with_keys(tmp_path, *flags, version=version) as here:
         drill_of(here)
@@ -112,7 +112,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
 
 
 @pytest.mark.long
-def test_a_lost_cluster_skips_a_backup_that_does_not_restore(tmp_path):
+def test_restoring_a_lost_cluster_can_skip_a_corrupt_backup_for_an_older_one(tmp_path):
     with cluster_with_keys(tmp_path, size=1) as here:
         drill_of(here)
         good = here.back_up()

@@ -139,7 +139,9 @@ def test_a_rollout_is_undone_despite_scheduler_kills(tmp_path: Path) -> None:
 
 
 @real_mesos.needed
-def test_a_pause_lets_the_current_join_finish_and_starts_no_other(tmp_path: Path) -> None:
+def test_pausing_the_scheduler_during_a_resize_adds_no_further_members_until_resumed(
+    tmp_path: Path,
+) -> None:
 
     def members() -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = here.stand.record()["members"]

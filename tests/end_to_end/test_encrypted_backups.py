@@ -113,7 +113,7 @@ def _read_by_ctl(here: Cluster, stored: Path, snapshot: bytes) -> None:
 
 
 @pytest.mark.long
-def test_the_snapshot_of_a_survivor_is_encrypted(tmp_path: Path) -> None:
+def test_the_backup_of_the_surviving_member_after_quorum_loss_is_encrypted(tmp_path: Path) -> None:
     with cluster_with_keys(tmp_path, *PUBLIC) as here:
         here.back_up()
         # A snapshot that equals the last backup is not sent again.

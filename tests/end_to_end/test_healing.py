@@ -261,7 +261,9 @@ def test_a_replacement_avoids_ports_that_another_process_holds(tmp_path: Path) -
 
 
 @pytest.mark.long
-def test_a_majority_whose_ports_are_taken_is_not_reseeded(tmp_path: Path) -> None:
+def test_scheduler_waits_instead_of_reseeding_if_busy_ports_keep_most_members_down(
+    tmp_path: Path,
+) -> None:
     """Its data is intact, so the scheduler waits beyond -reseed-timeout, and says why."""
     blocked, timeout = ("etcd-1", "etcd-2"), 15
     with cluster(tmp_path, f"-reseed-timeout={timeout}") as here:

@@ -99,7 +99,9 @@ def test_a_power_cut_loses_nothing(mesos, here, cuts, flags):
 
 
 @pytest.mark.long
-def test_a_survivor_is_reseeded_when_the_other_sandboxes_are_deleted(mesos, here):
+def test_the_cluster_is_reseeded_from_the_only_member_whose_sandbox_survives_a_power_cut(
+    mesos, here
+):
     before = healthy(here.scheduler(FLAG))
     survivor, *lost = before["members"]
     put(survivor["clientURL"], "key", "kept")
@@ -117,7 +119,7 @@ def operator_flags(here) -> tuple[str, ...]:
     return token_flag(here.folder), f"-backup-url=file://{here.folder}/backups"
 
 
-def test_a_backup_in_a_folder_that_the_image_lacks_is_restored(mesos, here):
+def test_a_backup_stored_outside_the_container_image_can_be_restored(mesos, here):
     flags = (FLAG, "-cluster-size=1", "-change-log-interval=0", *operator_flags(here))
     scheduler = here.scheduler(*flags)
     (member,) = healthy(scheduler)["members"]
@@ -134,7 +136,7 @@ def test_a_backup_in_a_folder_that_the_image_lacks_is_restored(mesos, here):
 
 
 @pytest.mark.long
-def test_a_rollout_moves_members_into_the_image(here):
+def test_a_rollout_restarts_members_in_the_container_image_without_losing_writes(here):
     flags = operator_flags(here)
     before = healthy(here.scheduler(*flags))
     here.started[-1].kill()
@@ -152,7 +154,7 @@ def test_status_names_an_image_that_does_not_exist(here):
     until(lambda: "misspelt" in scheduler.stats()["why"], "the image is named")
 
 
-def test_status_names_the_flags_that_agents_lack(tmp_path):
+def test_status_names_the_agent_flag_that_container_images_require(tmp_path):
     with (
         real_mesos.mesos(tmp_path, agents=1) as plain,
         stand_on_master(tmp_path, plain.master.address) as here,

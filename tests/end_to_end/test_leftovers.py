@@ -151,7 +151,7 @@ def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_mem
         assert "leftovers" not in here.stand.record()
 
 
-def test_former_members_volumes_that_block_new_members_can_be_read_and_freed(
+def test_releasing_the_volumes_of_former_members_makes_room_for_new_members(
     tmp_path: Path,
 ) -> None:
     """Each agent has room for one volume, and there is no backup target."""

@@ -44,7 +44,7 @@ def beside(client: Any) -> dict[str, bytes]:
     return {name: client.get(f"{folder}/{name}")[0] for name in client.get_children(folder)}
 
 
-def test_a_wiped_or_damaged_record_is_rebuilt_only_on_request(tmp_path: Path) -> None:
+def test_wiped_or_damaged_scheduler_state_is_rebuilt_only_on_request(tmp_path: Path) -> None:
     """Until -rebuild-record is given, `why` names the problem and the remedy.
 
     No member is launched or killed, and the unreadable record is kept.
@@ -80,7 +80,9 @@ def test_a_wiped_or_damaged_record_is_rebuilt_only_on_request(tmp_path: Path) ->
             assert aside == ([GARBAGE] if damage == "garbage" else [])
 
 
-def test_an_outdated_record_kills_no_member_and_can_be_rebuilt(tmp_path: Path) -> None:
+def test_a_scheduler_with_outdated_stored_state_kills_no_member_and_can_rebuild_it(
+    tmp_path: Path,
+) -> None:
     """A member was replaced after the copy was made, so the copy does not list the new member."""
     with stand(tmp_path) as here:
         first = here.scheduler()
@@ -105,7 +107,9 @@ def in_zookeeper(here: Stand, url: str, *flags: str) -> Scheduler:
     return here.scheduler(f"-zk-framework-persist={url}", SESSION_FLAG, *flags, artifact_port=0)
 
 
-def test_a_removed_framework_blocks_a_new_cluster_until_it_is_forgotten(tmp_path: Path) -> None:
+def test_after_a_framework_teardown_a_new_cluster_starts_only_after_the_forget_command(
+    tmp_path: Path,
+) -> None:
     """The status reports the removal, and `forget` moves the record aside."""
     flags = (token_flag(tmp_path),)
     with stand(tmp_path) as here:

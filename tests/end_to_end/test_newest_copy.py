@@ -32,7 +32,9 @@ def orders_in(here: Cluster) -> dict[str, str]:
     return keys(next(iter(here.members().values()))["clientURL"], "order-")
 
 
-def test_a_backup_that_is_newer_than_the_survivor_is_used(tmp_path: Path) -> None:
+def test_a_reseed_uses_a_backup_that_has_newer_data_than_the_surviving_member(
+    tmp_path: Path,
+) -> None:
     """The survivor was down while the orders were written and backed up, without a change log."""
     flags = (f"-backup-url=file://{tmp_path}/backups", "-change-log-interval=0")
     with cluster(tmp_path, QUICK_RESEED, *flags) as here:
@@ -74,7 +76,9 @@ def _takes_writes(url: str) -> bool:
         return False
 
 
-def test_no_empty_cluster_starts_after_the_record_and_framework_are_lost(tmp_path: Path) -> None:
+def test_no_empty_cluster_starts_after_the_scheduler_state_and_the_framework_are_lost(
+    tmp_path: Path,
+) -> None:
     """The record is lost, and then Mesos removes the framework, as after its failover timeout.
     The scheduler has seen its tasks, so neither it nor the next one starts an empty cluster until
     the operator says so."""

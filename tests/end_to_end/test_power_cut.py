@@ -153,7 +153,9 @@ def tasks(real: ApacheMesos) -> list[Any]:
     return [task for framework in frameworks for task in framework["tasks"]]
 
 
-def test_first_writes_survive_although_the_start_was_never_recorded(tmp_path: Path) -> None:
+def test_writes_survive_a_power_cut_even_if_zookeeper_was_unreachable_during_bootstrap(
+    tmp_path: Path,
+) -> None:
     """ZooKeeper is unreachable while a new cluster starts, and then the power fails."""
     with (
         zookeeper(1, tmp_path / "zk") as servers,

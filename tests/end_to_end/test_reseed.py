@@ -155,7 +155,9 @@ def test_a_reseed_uses_a_survivor_with_older_data_only_if_the_operator_names_it(
         until(lambda: "etcd-4" not in here.members(), "etcd-4 is of the past")
 
 
-def test_a_reseed_is_cancelled_if_the_majority_returns_before_seeding(tmp_path: Path) -> None:
+def test_a_reseed_is_cancelled_if_the_unreachable_majority_reconnects_in_time(
+    tmp_path: Path,
+) -> None:
     """The holds are released, and the same members serve the same cluster again."""
     with cluster(tmp_path, QUICK_RESEED, size=5, mesos=SHORT_AGENT_TIMEOUT) as here:
         before, lost = here.members(), ["etcd-1", "etcd-2", "etcd-3"]

@@ -20,7 +20,9 @@ COUNT, AT_ONCE = 10_000, 100
 HALF = f"/orders/{COUNT // 2:05}"
 
 
-def test_deleted_keys_are_restored_by_prefix_and_by_an_undoable_rollback(tmp_path: Path) -> None:
+def test_deleted_keys_are_recovered_by_a_prefix_restore_and_by_an_undoable_full_restore(
+    tmp_path: Path,
+) -> None:
     """An open watch sees the keys of the prefix return, and gets a compaction error after the
     rollback.
 

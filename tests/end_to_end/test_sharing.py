@@ -64,7 +64,9 @@ def test_clusters_that_start_together_all_come_up(tmp_path: Path) -> None:
             healthy(scheduler)
 
 
-def test_a_member_is_replaced_beside_a_cluster_that_finds_no_room(tmp_path: Path) -> None:
+def test_a_cluster_waiting_for_resources_does_not_delay_member_replacement_in_another(
+    tmp_path: Path,
+) -> None:
     """The scheduler that lacks a fifth agent declines the other four offers at once."""
     with agents(tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4) as stand:
         serving = cluster(stand, "serving", *SMALL)

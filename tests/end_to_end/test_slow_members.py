@@ -66,7 +66,7 @@ def client_of_member(url, user, member_id):
 
 @pytest.mark.long
 @pytest.mark.timeout(3 * REPLACE_AFTER_SECONDS)
-def test_a_starved_leader_loses_its_clients_and_is_replaced(tmp_path):
+def test_clients_move_off_a_cpu_starved_etcd_leader_and_the_scheduler_replaces_it(tmp_path):
     """The client logs in only once, so its token must also work on another member."""
     flags = "-agents=4", "-tls", user_flag(tmp_path), CHEAP_LOGINS
     with (

@@ -130,7 +130,7 @@ def test_a_backup_is_taken(cluster) -> None:
     assert "is complete" in cluster.ctl("backup", "now", "-wait")
 
 
-def test_the_members_are_compared_and_a_backup_passes_its_drill(cluster) -> None:
+def test_member_hash_comparison_and_backup_verification_work_over_tls(cluster) -> None:
     """A comparison just after an election leaves out a member that has not named the new leader
     yet.  A busy machine causes elections, so the test may need a second backup."""
     verify = ("backup", "verify", "-restore", f"-etcd-bin={binary(VERSION)}")

@@ -118,7 +118,7 @@ def test_a_frameworks_tasks_include_unreachable_but_not_completed_ones() -> None
     ]
 
 
-def test_the_first_label_of_a_key_counts() -> None:
+def test_a_repeated_task_label_keeps_its_first_value() -> None:
     """Labels may repeat; one without a value is empty."""
     labels = [{"key": "a", "value": "1"}, {"key": "a", "value": "2"}, {"key": "b"}]
     ours = framework(tasks=[task("t-1", labels=labels)])

@@ -38,7 +38,7 @@ def test_task_and_executor_resources_add_up_to_the_configured_amounts() -> None:
     ]
 
 
-def test_the_custom_executor_is_fetched_with_etcd_and_knows_the_restore_tool() -> None:
+def test_executor_info_fetches_the_executor_and_etcd_and_says_where_to_get_etcdutl() -> None:
     executor = task_info(launched(), "fw-1")["executor"]
     assert executor["type"] == "CUSTOM"
     assert executor["framework_id"] == {"value": "fw-1"}
@@ -88,7 +88,7 @@ def test_the_tasks_data_holds_the_member_spec() -> None:
     assert (spec.peer_port, spec.client_port) == (31000, 31001)
 
 
-def test_the_labels_are_enough_to_know_the_member() -> None:
+def test_task_labels_identify_the_cluster_the_member_and_its_client_port() -> None:
     """From the master's state alone one can tell cluster, member, generation and address."""
     labels = {x["key"]: x["value"] for x in task_info(launched(), "fw-1")["labels"]["labels"]}
     assert labels["etcd-mesos/cluster"] == "c"

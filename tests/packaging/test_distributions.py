@@ -49,7 +49,9 @@ def test_all_files_have_the_version_of_the_checkout(dist: Path, wheel: zipfile.Z
     assert f'"{VERSION}"' in wheel.read("etcdmesos/_version.py").decode()
 
 
-def test_commands_and_charts_are_inside_the_package(wheel: zipfile.ZipFile) -> None:
+def test_the_wheel_contains_the_cli_statecharts_docs_and_dashboard_files(
+    wheel: zipfile.ZipFile,
+) -> None:
     names = set(wheel.namelist())
     assert {"etcdmesos/cli/__init__.py", "etcdmesos/statecharts/__init__.py"} <= names
     assert {"etcdmesos/py.typed", "etcdmesos/docs/guide/runbooks.md"} <= names
@@ -79,7 +81,9 @@ def test_every_source_module_is_in_the_wheel(wheel: zipfile.ZipFile) -> None:
     assert modules - set(wheel.namelist()) == set()
 
 
-def test_the_executor_is_the_one_that_make_builds(wheel: zipfile.ZipFile) -> None:
+def test_the_executor_in_the_wheel_is_identical_to_the_one_that_make_builds(
+    wheel: zipfile.ZipFile,
+) -> None:
     (name,) = (name for name in wheel.namelist() if name.endswith("/scripts/etcd-mesos-executor"))
     assert wheel.read(name) == (ROOT / "bin" / "etcd-mesos-executor").read_bytes()
 
@@ -184,7 +188,7 @@ def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
     ("kind", "protobuf"),
     [("etcd_mesos-*.whl", ""), pytest.param("*.tar.gz", OLDEST_PROTOBUF, marks=pytest.mark.long)],
 )
-def test_the_readme_starts_a_safe_cluster_on_agents_that_see_nothing_of_the_installation(
+def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access(
     dist: Path, tmp_path: Path, kind: str, protobuf: str
 ) -> None:
     """The locked dependencies are used.

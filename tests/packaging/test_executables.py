@@ -150,7 +150,7 @@ def test_startup_compiles_no_etcdmesos_module(name: str, tmp_path: Path) -> None
     assert answer.stdout.split() == []
 
 
-def test_the_scheduler_inflates_no_large_module_during_a_start() -> None:
+def test_the_scheduler_executable_stores_large_compiled_modules_uncompressed() -> None:
     """A module with prepared code has no compressed .pyc file."""
     with zipfile.ZipFile(executable("etcd-mesos-scheduler")) as archive:
         compressed = {file.filename for file in archive.infolist() if file.compress_type}
@@ -178,7 +178,7 @@ def test_licences_and_statecharts_are_bundled(name: str) -> None:
         assert any(member.startswith("etcdmesos/statecharts/") for member in names)
 
 
-def test_the_scheduler_has_uplot_and_no_executable_has_the_screenshot() -> None:
+def test_the_dashboards_chart_library_is_bundled_but_its_screenshot_is_not() -> None:
     for name in NAMES:
         with zipfile.ZipFile(executable(name)) as archive:
             files = {Path(member).name for member in archive.namelist()}
@@ -341,7 +341,7 @@ def test_a_failed_unpack_leaves_no_partial_python(host, tmp_path):
     assert list((tmp_path / ".cache" / "etcd-mesos").iterdir()) == []
 
 
-def test_the_variable_that_the_error_suggests_sets_the_python_folder(host, tmp_path):
+def test_the_error_for_an_unusable_cache_folder_suggests_a_variable_that_fixes_it(host, tmp_path):
     """It overrides the cache directory that systemd sets for a service."""
     program, given = executable("etcd-mesos-ctl"), {"CACHE_DIRECTORY": "/dev/null/etcd-mesos"}
     answer = run_bare(program, "-version", home=tmp_path, path=host, **given)

@@ -293,7 +293,7 @@ def test_fetching_3_4_fails_without_apt(tree: Path, programs: Path) -> None:
 
 
 @pytest.mark.parametrize("version", ["2.3.8", "3.5", "latest", "../3.5.30"])
-def test_a_version_without_a_source_is_a_usage_error(
+def test_an_etcd_version_with_no_known_download_is_a_usage_error(
     tree: Path, programs: Path, version: str
 ) -> None:
     answer = fetch(tree, programs, version)

@@ -177,6 +177,8 @@ def test_a_member_with_a_full_database_counts_as_serving_so_clients_can_delete_k
 @pytest.mark.parametrize(
     "response", [b"SSH-2.0\r\n", b"HTTP/1.1 200 OK\r\n\r\n[]", b"HTTP/1.1 404 Not Found\r\n\r\n"]
 )
-def test_another_server_at_the_address_is_not_a_member(reaches, response):
+def test_a_member_counts_as_down_if_a_server_other_than_etcd_answers_at_its_address(
+    reaches, response
+):
     with peer(answering(response)) as url:
         assert reaches(url, "1", Condition.DOWN)[-1].reason

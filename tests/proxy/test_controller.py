@@ -236,7 +236,7 @@ def test_the_proxy_process_is_restarted_after_three_failed_checks_if_the_cluster
     assert sent == [[], [], [signal.SIGTERM]]
 
 
-def test_restarts_of_a_failing_proxy_process_alternate_urls_and_bare_addresses() -> None:
+def test_a_failing_proxy_process_is_retried_with_and_without_a_scheme_in_its_endpoints() -> None:
     """Only trying shows whether members accept TLS.  A proxy may get its certificate first."""
     stage, given = serving(FOLLOWS), []
     for _ in range(2):

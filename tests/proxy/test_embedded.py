@@ -79,7 +79,7 @@ def test_a_proxy_that_fails_to_start_releases_its_resources():
         proxy.run()
 
 
-def test_a_proxy_that_waits_for_zookeeper_stops():
+def test_a_proxy_can_be_stopped_cleanly_while_zookeeper_is_unreachable():
     proxy = Proxy(config(master=f"zk://127.0.0.1:{free_port()}/mesos"))
     with leaves_no_trace(), proxy:
         pass

@@ -8,7 +8,7 @@ from tests.locator.make import cluster
 from tests.proxy.test_controller import STAYS, Stage
 
 
-def test_the_scheduler_is_reachable_only_after_it_has_responded():
+def test_the_scheduler_reachable_metric_is_zero_until_the_scheduler_responds():
     stage = Stage(STAYS)
     metrics = ProxyMetrics(lambda: Status(model=stage.model), "etcd-shop")
     stage.hear(TimerFired())

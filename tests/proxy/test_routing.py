@@ -86,7 +86,7 @@ class World:
 
 
 @pytest.mark.parametrize("failure", FAILURES)
-def test_only_the_failed_member_loses_its_clients_even_without_a_scheduler(failure):
+def test_proxy_closes_connections_only_to_the_failed_member_even_without_a_scheduler(failure):
     world = World()
     world.lookup = w.ClusterNotFound(why="no scheduler", outdated=False)
     world.set(failure, 2)
@@ -118,7 +118,7 @@ def test_an_election_closes_nothing(start, duration, delays, order, symptoms):
     assert (world.accept, world.closed) == ({1, 2, 3}, set())
 
 
-def test_a_vanished_leader_loses_its_clients_after_the_election():
+def test_proxy_closes_connections_to_a_silent_etcd_leader_only_once_a_new_one_is_elected():
     world = World()
     world.set(Condition.UNRESPONSIVE, 1)
     world.set(Condition.NO_LEADER, 2, 3)
@@ -129,7 +129,7 @@ def test_a_vanished_leader_loses_its_clients_after_the_election():
     assert (world.accept, world.closed) == ({2, 3}, {1})
 
 
-def test_a_busy_member_keeps_its_clients_for_a_while():
+def test_proxy_closes_connections_to_a_degraded_member_only_after_a_grace_period():
     world = World()
     world.set(Condition.DEGRADED, 1)
     world.run(5)
@@ -138,7 +138,7 @@ def test_a_busy_member_keeps_its_clients_for_a_while():
     assert world.closed == {1}
 
 
-def test_a_slow_cluster_is_still_used():
+def test_proxy_keeps_using_all_members_if_all_are_degraded():
     world = World()
     world.set(Condition.DEGRADED, 1, 2, 3)
     world.run(60)
@@ -146,7 +146,7 @@ def test_a_slow_cluster_is_still_used():
 
 
 @pytest.mark.parametrize("reason", ["not_serving", "leaving"])
-def test_new_clients_avoid_members_that_the_scheduler_flags_unless_it_flags_them_all(reason):
+def test_proxy_sends_no_new_clients_to_members_the_scheduler_warns_of_unless_that_is_all(reason):
     world = World()
     world.advise(**{reason: ids(1)})
     world.run(30)
@@ -156,7 +156,7 @@ def test_new_clients_avoid_members_that_the_scheduler_flags_unless_it_flags_them
     assert (world.accept, world.closed) == ({1, 2, 3}, set())
 
 
-def test_without_a_certificate_the_scheduler_decides_which_member_serves():
+def test_a_proxy_without_a_client_certificate_relies_on_the_scheduler_for_member_health():
     world = World(healthy=Condition.REACHABLE)
     world.advise(not_serving=ids(1))
     world.run(10)
@@ -216,7 +216,7 @@ def test_etcds_own_proxy_is_restarted_once_to_exclude_a_member_that_has_no_leade
         (w.FrontKind.GRPC_PROXY, Condition.DOWN, {1, 2, 3}),
     ],
 )
-def test_etcds_own_proxy_is_restarted_only_for_a_lasting_member_failure_that_it_misses(
+def test_etcds_own_proxy_is_restarted_only_if_it_cannot_avoid_a_failed_member_by_itself(
     kind, failure, used
 ):
     world = World(kind)
@@ -241,7 +241,7 @@ def test_a_member_is_drained_only_while_it_serves_and_another_can_take_its_clien
     assert (world.accept, world.model.routes.drain, world.closed) == ({2}, set(), set())
 
 
-def test_a_slow_member_is_drained_and_then_loses_the_clients_that_cannot_move():
+def test_proxy_drains_a_slow_member_and_then_closes_its_remaining_connections():
     world = World()
     world.advise(draining=ids(2), slow=ids(2))
     world.run(4)

@@ -67,7 +67,7 @@ def test_an_action_that_is_overridden_by_its_old_name_is_really_replaced():
     assert not idle.step(model, TimerFired(), 0.0).commands
 
 
-def test_a_copy_of_a_released_chart_loads():
+def test_a_statechart_file_that_uses_an_old_name_loads_with_a_deprecation_warning():
     text = (ROOT / "statecharts" / "cluster.yaml").read_text()
     definition = parse(text.replace("scheduler_not_ready", "links_lost"), "copy.yaml")
     with pytest.warns(DeprecationWarning, match="links_lost was renamed to scheduler_not_ready"):

@@ -42,7 +42,7 @@ def test_the_examples_of_an_earlier_release_pass_their_own_tests(tmp_path, monke
     scope["test_the_wrong_one_is_noticed"]()
 
 
-def test_a_test_written_for_an_earlier_release_can_still_complete_a_command_by_hand():
+def test_the_testing_helpers_of_an_earlier_release_can_still_finish_a_pending_command():
     world = faulty_world(bell.controller, bell.start)()
     world.hear(bell.Pressed())
     world.end_in(CommandDone(command=bell.Ring()), world.forget(bell.Ring()))

@@ -37,7 +37,7 @@ def repository() -> BackupRepository:
 
 
 @pytest.mark.parametrize(("moment", "answer"), MOMENTS, ids=[str(at) for at, _ in MOMENTS])
-def test_a_restore_to_each_moment_has_the_keys_that_the_client_read_then(
+def test_backups_of_an_earlier_release_restore_the_right_keys_at_each_point_in_time(
     repository, moment, answer, tmp_path
 ):
     request = Request(source=Source(at=moment), owner="successor")

@@ -128,7 +128,7 @@ def test_a_second_timeout_fails_the_run(tmp_path):
     assert "FAILED tests/test_it.py::test_it" in done.stdout
 
 
-def test_a_timeout_is_a_failure_in_a_run_that_stops_early(tmp_path):
+def test_a_timed_out_test_is_not_retried_if_pytest_stops_at_the_first_failure(tmp_path):
     tests = fails_once("slow", "raise TimedOut") + fails_once("wrong", "assert 1 == 2")
     done = run(tmp_path, {"test_it.py": tests}, "-x")
     assert done.returncode == 1
@@ -136,7 +136,7 @@ def test_a_timeout_is_a_failure_in_a_run_that_stops_early(tmp_path):
     assert "2 failed" in done.stdout
 
 
-def test_all_tests_under_load_run_on_the_same_worker(tmp_path):
+def test_all_tests_that_generate_load_run_on_the_same_pytest_worker(tmp_path):
     tests = """
 import tests.end_to_end.load
 
@@ -149,7 +149,7 @@ def test_it(worker_id):
     assert runs(tmp_path) == runs(tmp_path)[:1] * 6
 
 
-def test_half_of_the_workers_run_clusters(tmp_path):
+def test_end_to_end_tests_run_on_only_half_of_the_pytest_workers(tmp_path):
     """The half is rounded up, to two of three workers."""
     test = """
 @pytest.mark.parametrize("number", range(8))

@@ -61,7 +61,7 @@ def test_a_pre_restore_backup_from_an_older_release_is_still_labelled_as_such():
     assert [(x["reason"], x["undo"]) for x in listed] == [("before restore", True), ("", False)]
 
 
-def test_a_manifest_without_a_reason_still_opens():
+def test_a_backup_manifest_without_the_reason_field_can_be_decoded():
     made = backed_up.manifest(UNDO, 0)
     stored = json.loads(encode(made))
     del stored["reason"]
@@ -83,7 +83,9 @@ def test_after_repeated_restores_status_names_the_backup_taken_before_the_first_
 @pytest.mark.parametrize(
     ("age", "taken"), [(RECENT_BACKUP_SECONDS - 30, False), (RECENT_BACKUP_SECONDS + 30, True)]
 )
-def test_a_rollout_takes_a_backup_when_help_and_manual_say_so(age, taken, capsys):
+def test_a_rollout_first_takes_a_backup_unless_a_recent_one_exists_as_documented(
+    age, taken, capsys
+):
     stage = Stage()
     stage.play(f"{OTHER_FLAGS}\nbackup-now\n{TAKE}\ntick {age}\nrollout start")
     assert (stage.model.backups.run is not None) == taken

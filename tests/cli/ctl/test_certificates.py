@@ -56,7 +56,7 @@ def test_a_client_certificate_is_signed_by_the_ca_and_has_no_common_name(folder)
     assert subject == ((("organizationalUnitName", "shop"),),)
 
 
-def test_as_user_puts_the_name_into_the_common_name(folder, tmp_path) -> None:
+def test_the_as_user_flag_sets_the_certificates_common_name(folder, tmp_path) -> None:
     ctl.run(["client-cert", "shop", "-as-user", f"-into={tmp_path}", *files(folder)], {})
     subject = said_of(tmp_path / "shop.crt", folder / "ca.crt")["subject"]
     assert (("commonName", "shop"),) in subject
@@ -114,7 +114,7 @@ def _until(pem: str) -> str:
     return until.strftime("%b %d %H:%M:%S %Y GMT")
 
 
-def test_only_public_keys_are_signed(folder) -> None:
+def test_the_ca_refuses_to_sign_anything_but_a_public_key(folder) -> None:
     """An executor could send anything."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
     for sent in (b"", b"\0", (folder / "ca.crt").read_bytes(), (folder / "ca.key").read_bytes()):

@@ -112,7 +112,7 @@ def test_the_time_in_utc_and_the_revision_are_printed(run, tmp_path, first):
 
 
 @pytest.mark.parametrize("moment", [when(1), when(20.1), "13", "-1s"])
-def test_a_point_in_time_outside_the_log_is_refused_and_the_restorable_range_is_shown(
+def test_fetch_refuses_a_time_outside_the_change_log_and_shows_the_restorable_range(
     fetch, tmp_path, moment
 ):
     assert f"{when(2.5)} to {when(20)} (revisions 2 to 12)" in refusal(fetch, "-at", moment)
@@ -131,7 +131,9 @@ def test_fetching_by_time_picks_the_right_cluster_if_two_have_the_same_revisions
     assert "cannot be restored" in refusal(fetch, f"-at={when(50)}")
 
 
-def test_two_frameworks_in_one_folder_have_separate_timelines(fetch, run, stored, histories):
+def test_change_logs_of_two_frameworks_in_one_backup_folder_are_not_mixed(
+    fetch, run, stored, histories
+):
     first, staging = histories[0], evolve(histories[1], framework="staging")
     stored.add(staging, 2, (2, 4))
     error = refusal(fetch)
@@ -153,7 +155,7 @@ def test_the_change_log_of_a_deleted_backup_is_replayed_on_top_of_the_previous_b
         assert fetch() == (12, first.states[12])
 
 
-def test_fetch_learns_the_framework_and_the_idle_time_from_the_scheduler(
+def test_fetch_asks_the_scheduler_for_the_framework_and_the_latest_restorable_time(
     fetch, stored, histories, tmp_path
 ):
     first = histories[0]
@@ -198,7 +200,7 @@ def test_a_unix_time_needs_an_at_sign(run, fetch):
 
 @pytest.mark.parametrize("spoil", [damage, Path.unlink])
 @pytest.mark.parametrize("moment", ["end", "12", when(11.2)])
-def test_a_bad_segment_is_named_with_a_command_that_works(
+def test_error_for_a_bad_change_log_file_suggests_a_command_that_fetches_the_intact_part(
     fetch, stored, first, tmp_path, spoil, moment
 ):
     spoil(*stored.segments(10, 12))
@@ -213,20 +215,26 @@ def test_a_bad_segment_is_named_with_a_command_that_works(
 
 
 @pytest.mark.parametrize("copy", [0, 1])
-def test_one_intact_copy_of_a_segment_is_enough(fetch, stored, first, copy):
+def test_fetch_tolerates_a_damaged_change_log_file_if_another_has_the_same_revisions(
+    fetch, stored, first, copy
+):
     damage(stored.segments(8, 10)[copy])
     damage(*stored.segments(12, 12))
     assert fetch(f"-at={when(10.2)}") == (10, first.states[10])
     assert fetch(f"-at={when(15)}") == fetch() == (12, first.states[12])
 
 
-def test_a_newer_backup_restores_revisions_after_a_damaged_segment(fetch, stored, first):
+def test_revisions_after_a_damaged_change_log_file_can_be_fetched_from_a_later_backup(
+    fetch, stored, first
+):
     damage(*stored.segments(2, 5))
     assert "is damaged" in refusal(fetch, "-at=7")
     assert fetch(first.name(9), "-at=7") == (7, first.states[7])
 
 
-def test_verify_reads_the_log_of_its_backup(run, stored, first):
+def test_backup_verify_checks_only_the_change_log_that_follows_the_chosen_backup(
+    run, stored, first
+):
     assert "undamaged up to revision 12" in run("backup", "verify")
     tools = ("-restore", f"-etcd-bin={binary(logged.VERSION)}")
     assert "revision 7 can be restored" in run("backup", "verify", "-at=7", *tools)
@@ -236,7 +244,7 @@ def test_verify_reads_the_log_of_its_backup(run, stored, first):
     assert ".log/5-8-" in refusal(run, "backup", "verify", "-at=7")
 
 
-def test_verify_compares_the_log_with_the_hash_of_the_majority(run, stored):
+def test_backup_verify_fails_if_the_replayed_data_does_not_match_the_members_hash(run, stored):
     for log in stored.folder.glob("*.log"):
         (log / "11-0-1234.hash").touch()
     verify = ("backup", "verify", "-restore", f"-etcd-bin={binary(logged.VERSION)}")
@@ -285,7 +293,7 @@ def test_keys_are_restored_to_their_values_at_a_point_in_time(run, stored, first
             assert "specify a revision" in refusal(run, *words, f"file://{plain}", "-at=-1m")
 
 
-def test_lost_writes_omits_writes_that_the_log_recovered(run, first, tmp_path):
+def test_the_lost_writes_command_omits_writes_recovered_from_the_change_log(run, first, tmp_path):
     """The former member stopped at revision 2, and the cluster was restored at revision 3."""
     (tmp_path / "former.db").write_bytes(first.snapshots[2])
     leftover = {"member": "etcd-1", "revision": 2, "base_revision": 3, "backup": ""}
@@ -317,7 +325,9 @@ def port(stored):
         yield made
 
 
-def test_restore_older_falls_back_to_the_last_revision_before_the_damage(port, stored):
+def test_a_restore_can_fall_back_to_the_last_revision_before_a_damaged_change_log_file(
+    port, stored
+):
     assert port.sound().revision == 12
     damage(*stored.segments(10, 12))
     refused = port.checks()
@@ -397,7 +407,9 @@ def test_values_are_shown_only_on_request_and_are_escaped(run):
     assert said.replace("\n", "").isprintable()
 
 
-def test_gaps_and_new_clusters_are_shown(run, stored, histories):
+def test_the_changes_command_marks_missing_revisions_and_the_start_of_a_new_cluster(
+    run, stored, histories
+):
     stored.add(histories[1], 2, (2, 4))
     stored.segments(2, 5)[0].unlink()
     damage(*stored.segments(10, 12))
@@ -413,7 +425,7 @@ def test_gaps_and_new_clusters_are_shown(run, stored, histories):
 
 
 @pytest.mark.parametrize("last", [4, 11])
-def test_the_suggested_command_restores_to_just_before_the_last_change(
+def test_the_changes_command_suggests_a_restore_to_just_before_the_last_listed_change(
     run, fetch, stored, histories, last
 ):
     first, second = histories
@@ -424,7 +436,7 @@ def test_the_suggested_command_restores_to_just_before_the_last_change(
     assert fetch(*words) == (last - 1, first.states[last - 1])
 
 
-def test_an_encrypted_log_needs_the_private_key(run, fetch, first, tmp_path):
+def test_reading_an_encrypted_change_log_needs_the_private_key(run, fetch, first, tmp_path):
     key = Key.new()
     secret = BackupFolder(tmp_path / "secret", [key.public])
     secret.add_first(first)

@@ -67,13 +67,17 @@ def test_a_ca_file_turns_https_on(
         assert capsys.readouterr().out == "no cluster runs there\n"
 
 
-def test_an_untrusted_certificate_names_the_flag(master: TlsFront, admin: str) -> None:
+def test_the_error_for_an_untrusted_master_certificate_suggests_the_mesos_ca_file_flag(
+    master: TlsFront, admin: str
+) -> None:
     for given in ([], [f"-master=https://{master.address}"]):
         with pytest.raises(Unreadable, match=r"not trusted: .*set -mesos-ca-file"):
             ctl.run([admin, "clusters", *given], {})
 
 
-def test_a_certificate_for_another_name_does_not_blame_the_ca(master: TlsFront) -> None:
+def test_a_master_certificate_for_another_host_is_reported_as_a_name_mismatch(
+    master: TlsFront,
+) -> None:
     flags = [f"-master=localhost:{master.port}", f"-mesos-ca-file={master.ca_file}"]
     with pytest.raises(Unreadable, match="must be issued for this name"):
         ctl.run(["clusters", *flags], {})

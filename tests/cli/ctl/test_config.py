@@ -35,7 +35,9 @@ def file_of(server):
     return f"master: 127.0.0.1:1\nadmin-port: {server.address.rpartition(':')[2]}\n"
 
 
-def test_the_schedulers_file_gives_the_address_and_the_token(run, leader, tmp_path):
+def test_ctl_reads_the_admin_address_and_token_from_the_schedulers_config_file(
+    run, leader, tmp_path
+):
     text = f"{file_of(leader)}admin-token-file: token\nca-cert-file: unused\ncluster-size: many"
     assert run(text, "status").startswith("c: ")
     with pytest.raises(BadUsage, match=r"s.yaml:3: .*No such file"):
@@ -49,7 +51,7 @@ def test_the_schedulers_file_gives_the_address_and_the_token(run, leader, tmp_pa
         run(text, "acknowledge", TOKEN=TOKEN + "2")
 
 
-def test_admin_tls_uses_the_clusters_ca(run, leader, tmp_path):
+def test_ctl_verifies_the_admin_api_with_the_ca_named_in_the_config_file(run, leader, tmp_path):
     with tls_front(leader.address, tmp_path, anybody=True) as front:
         text = f"{file_of(front)}admin-tls: true\nca-cert-file: {front.ca_file}"
         assert run(text, "status").startswith("c: ")

@@ -78,7 +78,7 @@ def test_without_a_term_the_current_phase_and_wait_reasons_are_explained(capsys)
     assert lines[at + 1].startswith("  what to do: If the other members have quorum")
 
 
-def test_the_same_advice_is_given_once(capsys):
+def test_explain_prints_advice_that_two_problems_share_only_once(capsys):
     """After quorum is lost, two reasons refer to the same runbook."""
     lost = (
         "given healthy\netcd etcd-1 leader=none progress=lost\nunreachable etcd-2 etcd-3\ntick 20"

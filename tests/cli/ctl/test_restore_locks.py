@@ -40,7 +40,7 @@ def test_leased_keys_are_classified_as_overwritten_deleted_or_created(
         assert "".join(name for name, keys in changes.items() if keys.count) == expected
 
 
-def test_many_events_do_not_hide_a_lock():
+def test_an_overwritten_lock_is_listed_ahead_of_thousands_of_other_leased_keys():
     events = [Entry(key=b"event\xff\n%05d" % n, value=b"", lease=1) for n in range(5000)]
     lines = list(
         describe_leased_changes(leased_changes([LOCK], [*events, TAKEN], without_leased=False))
@@ -90,7 +90,7 @@ def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
 
 @pytest.mark.parametrize("wanted", [False, True])
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
-def test_the_option_to_drop_leased_keys_is_saved_in_the_record_only_if_set(story, wanted):
+def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set(story, wanted):
     """Older schedulers refuse a record that has the field."""
     with cluster(story) as running:
         ctl.run(["restore", "-over-living", f"-without-leased={wanted}"], running.environment)

@@ -68,7 +68,9 @@ def test_keys_are_restored_during_the_migration_to_tls(tmp_path, monkeypatch):
         ({"outside": {"members": ["m"]}}, "external members cannot be backed up"),
     ],
 )
-def test_warns_and_continues_if_no_backup_can_be_requested(tmp_path, capsys, changes, why):
+def test_a_prefix_restore_warns_and_continues_if_it_cannot_take_a_backup_first(
+    tmp_path, capsys, changes, why
+):
     with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         ask = partial(etcdctl, "3.5.30", url)
@@ -86,7 +88,7 @@ def test_warns_and_continues_if_no_backup_can_be_requested(tmp_path, capsys, cha
     assert why in warning
 
 
-def test_an_s3_address_defaults_to_the_schedulers_endpoint():
+def test_an_s3_backup_url_is_read_from_the_schedulers_s3_endpoint_by_default():
     """The default is not AWS.  A flag overrides the scheduler's setting."""
     told = {"target": "s3://b/x", "s3_endpoint": "http://store:9000", "s3_region": "eu-west-1"}
     given = RepositoryConfig(backup_s3_region="eu-north-1")
@@ -101,7 +103,7 @@ def test_an_s3_address_defaults_to_the_schedulers_endpoint():
     )
 
 
-def test_another_sites_address_is_read_at_the_restore_endpoint():
+def test_an_s3_backup_url_is_read_from_the_restore_s3_endpoint_if_one_is_set():
     backups = {"s3_endpoint": "http://west", "restore_s3_endpoint": "http://east"}
     with closing(
         Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": backups})

@@ -67,7 +67,7 @@ def ctl_output(capsys, story, *arguments):
     return capsys.readouterr().out
 
 
-def test_volumes_are_reported_as_unknown_without_a_record(capsys):
+def test_volumes_are_reported_as_unknown_if_the_scheduler_has_no_stored_state(capsys):
     assert ctl_output(capsys, "start\nrecord none", "volumes").startswith("the volumes are unknown")
     assert ctl_output(capsys, HEALTHY, "volumes").startswith("no persistent volumes")
 
@@ -104,7 +104,7 @@ def test_status_fits_the_terminal_width_and_respects_no_color():
     assert max(map(len, narrow.splitlines())) <= 50
 
 
-def test_a_command_can_be_pasted_from_a_terminal():
+def test_a_command_that_status_wraps_over_several_lines_can_still_be_pasted():
     """A badly wrapped command would start etcd with the wrong arguments."""
     with admin(MOVES_OUT) as address:
         shown = on_a_terminal(f"-admin={address}", "status", NO_COLOR="1", columns=60)
@@ -134,14 +134,14 @@ def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
     assert "\x1b" not in "".join(lines)
 
 
-def test_identifiers_are_shown_only_with_v(capsys):
+def test_status_shows_the_framework_id_and_epoch_only_in_verbose_mode(capsys):
     short, long = ctl_output(capsys, HEALTHY, "status"), ctl_output(capsys, HEALTHY, "status", "-v")
     assert "Security:   TLS off, authentication off" in short
     for detail in ("epoch 1", "fw-1"):
         assert (detail in short, detail in long) == (False, True)
 
 
-def test_an_alarm_is_an_outage_though_all_members_serve(capsys):
+def test_status_reports_the_cluster_as_down_during_a_nospace_alarm(capsys):
     shown = ctl_output(capsys, NO_SPACE, "status").splitlines()
     assert re.fullmatch(r"c: DOWN .*  Clients cannot write: etcd has raised NOSPACE\.", shown[0])
     assert re.match("Now: .*defrag", shown[1])
@@ -288,7 +288,7 @@ def test_wait_prints_a_reseed_countdown_only_once(capsys):
     assert "from the best survivor in 2" in line
 
 
-def test_members_are_listed_as_external_after_a_move_out(capsys):
+def test_members_are_listed_as_external_after_the_cluster_has_moved_out_of_mesos(capsys):
     """The record and the tasks are gone, but the cluster still runs."""
     script = Path(__file__).parents[2] / "cluster" / "scripts" / "move_out.txt"
     story = "\n".join(told for told, led_to in blocks(script.read_text()) if led_to is not None)

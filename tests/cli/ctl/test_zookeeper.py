@@ -48,7 +48,7 @@ def answers(*arguments):
     return True
 
 
-def test_schedulers_are_found_at_the_zookeeper_path_of_the_record(capsys, tmp_path):
+def test_ctl_finds_the_scheduler_that_is_registered_under_a_zookeeper_url(capsys, tmp_path):
     """If several clusters share the path, the operator must name one."""
     url = shared(1).url(f"/ctl-{uuid.uuid4().hex}")
     with pytest.raises(NoAnswer, match="no scheduler is running: none is registered at zk://"):

@@ -382,7 +382,9 @@ def test_an_executor_that_ends_fails_its_task(start: Start) -> None:
         assert lost.wait_status == wait_status
 
 
-def test_a_shutdown_is_enforced_and_a_kill_is_not(start: Start) -> None:
+def test_an_executor_can_ignore_a_task_kill_but_is_killed_if_it_ignores_a_shutdown(
+    start: Start,
+) -> None:
     session = subscribed(start())
     offer = session.run("t", mode="stubborn")
     session.do(Kill(task_id="t", agent_id=offer.agent_id))

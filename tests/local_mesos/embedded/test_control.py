@@ -366,7 +366,7 @@ def test_stopping_kills_all_executors_and_closes_all_ports(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("turns", range(5))
-def test_a_connection_ends_with_its_listener(turns: int) -> None:
+def test_killing_a_listener_closes_its_client_connections(turns: int) -> None:
     """This holds at every stage of accepting the connection."""
 
     async def meet() -> None:

@@ -86,7 +86,7 @@ def status(uuid: str, state: str = "TASK_RUNNING") -> Json:
     return tasks.status("t", state, uuid=uuid)
 
 
-def test_an_update_stream_sends_one_at_a_time() -> None:
+def test_a_status_update_is_resent_until_acknowledged_before_the_next_is_sent() -> None:
     """The first update is resent with backoff and the latest state until it is acknowledged."""
     clock, sent = Clock(), []
 
@@ -108,7 +108,7 @@ def test_an_update_stream_sends_one_at_a_time() -> None:
     assert sent[-1][0] == 2000.0
 
 
-def test_aggregated_offers_belong_to_one_agent() -> None:
+def test_offers_from_different_agents_cannot_be_accepted_together() -> None:
     """Offers of two agents can't be accepted together; of one agent they can."""
     offers = {"o1": "s1", "o2": "s1", "o3": "s2"}
     assert validation.offers_error(["o1", "o2"], offers) is None
