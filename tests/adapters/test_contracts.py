@@ -20,7 +20,7 @@ CAUGHT_BY = {
 }
 
 
-def test_the_contract_tests_fail_only_for_broken_adapters_and_show_the_compared_values(tmp_path):
+def test_the_adapter_contract_tests_catch_each_deliberately_broken_adapter(tmp_path):
     shutil.copy(Path(__file__).with_name("broken_adapters.py"), tmp_path / "test_adapters.py")
     options = ["-p", "no:schemathesis", "-Werror", "--tb=line", "--basetemp=tmp"]
     output = subprocess.run(

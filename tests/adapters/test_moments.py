@@ -76,7 +76,7 @@ def test_the_assumed_offset_follows_daylight_saving_on_that_date() -> None:
     assert "CEST, +02:00" in parse_moment("2026-07-01 14:02", now=NOW).meaning
 
 
-def test_a_number_parses_as_a_revision_and_end_as_the_end() -> None:
+def test_a_restore_point_may_be_a_revision_number_or_the_word_end() -> None:
     assert parse_moment("1402").moment == Moment(revision=1402)
     assert parse_moment("end").moment == END
     assert [parse_moment(text).exact for text in ("1402", "END")] == ["1402", "end"]
@@ -125,7 +125,7 @@ def test_an_invalid_moment_is_rejected_with_a_reason(text: str, said: str) -> No
         parse_moment(text, now=NOW)
 
 
-def test_a_bare_time_is_ambiguous_only_in_the_hour_of_a_clock_change() -> None:
+def test_a_time_without_a_zone_is_rejected_only_if_daylight_saving_makes_it_ambiguous() -> None:
     with pytest.raises(ClockChange):
         parse_moment("02:30", now=unix("2026-10-25T12:00:00Z"))
     noon = parse_moment("12:00", now=unix("2026-10-25T08:00:00Z"))

@@ -169,7 +169,9 @@ def test_command_paths_reject_get_with_405_despite_a_token(leader: Scheduler, pa
     assert leader.asked("GET", path, OURS, BEARER)[0] == 405
 
 
-def test_a_dry_run_needs_no_token_and_says_why_nothing_would_be_done(leader: Scheduler) -> None:
+def test_a_reseed_dry_run_needs_no_token_and_says_why_a_reseed_would_be_refused(
+    leader: Scheduler,
+) -> None:
     """The result has fields for programs and lines for people."""
     status, body = leader.asked("GET", "/reseed/dry-run?member=etcd-1")
     told = json.loads(body)
@@ -302,14 +304,14 @@ def test_shutdown_refuses_pending_and_new_requests() -> None:
     assert heard == [UninstallAsked(number=1, cluster="c")]
 
 
-def test_answering_an_operator_succeeds_even_if_no_http_request_is_waiting() -> None:
+def test_replying_to_an_admin_request_that_is_no_longer_waiting_is_not_an_error() -> None:
     heard: list[Event] = []
     answer = AnswerOperator(number=7, accepted=True, text="x")
     Operator(heard.append).submit(answer)
     assert heard == [CommandDone(command=answer)]
 
 
-def test_a_request_with_invalid_arguments_never_reaches_the_controller() -> None:
+def test_an_admin_request_that_sets_its_own_request_number_is_rejected() -> None:
     """A client must not choose the request number, which could belong to another request."""
     heard: list[Event] = []
     with pytest.raises(BadUsage):

@@ -205,7 +205,7 @@ def test_the_page_updates_without_a_reload(window):
 
 
 @needs_browser
-def test_the_page_counts_down_to_the_next_step(window):
+def test_the_page_counts_down_to_the_automatic_reseed_after_quorum_loss(window):
     with opened(window, NO_QUORUM, prepare=Page.move_to_the_present):
         countdown = "document.querySelector('.countdown')?.innerText"
         first = window.wait(countdown)
@@ -234,7 +234,7 @@ def test_nothing_is_green_until_data_loss_is_acknowledged(window):
 
 
 @needs_browser
-def test_the_page_lists_standbys_and_lets_the_operator_accept_that_backups_are_off(window):
+def test_the_page_lists_standby_schedulers_and_asks_to_confirm_disabled_backups(window):
     story = "given healthy backups=yes\nstart size=3\nrecord stored\nsubscribed fw-1\n"
     story += "running etcd-1 etcd-2 etcd-3 reconciled\nschedulers node1 node2:backup-url=s3://b"
     with opened(window, story):
@@ -311,7 +311,7 @@ def test_the_leaders_bar_on_the_timeline_ends_when_no_leader_is_known(window):
 
 
 @needs_browser
-def test_the_timeline_shows_the_history_of_older_versions(window):
+def test_the_timeline_shows_events_recorded_by_older_scheduler_versions(window):
     def history(shown):
         shown.happened(100, "phase", phase="healthy", serving=True)
         shown.happened(90, "leader", member="etcd-1")
@@ -328,7 +328,7 @@ def test_the_timeline_shows_the_history_of_older_versions(window):
 
 
 @needs_browser
-def test_the_statechart_marks_the_current_phase(window):
+def test_the_state_diagram_highlights_the_schedulers_current_phase(window):
     with opened(window, "given healthy\nfailed etcd-2"):
         window.wait("document.querySelector('#statechart summary')")
         window.run("document.querySelector('#statechart summary').click()")
@@ -358,7 +358,7 @@ def test_graphs_show_the_value_under_the_pointer_and_zoom(window):
 
 @needs_browser
 @pytest.mark.parametrize("secure", [True, False])
-def test_an_incident_is_one_entry_that_opens_and_can_be_copied(window, secure):
+def test_an_outage_is_shown_as_one_expandable_entry_whose_report_can_be_copied(window, secure):
     with opened(window, "given healthy", prepare=outage) as shown:
         window.wait("document.querySelector('.graph canvas')")
         window.click(".incident summary")

@@ -50,7 +50,7 @@ def test_repeated_attempts_to_kill_a_task_are_stored_once_with_a_count() -> None
     assert counted(events) == [(kill.text, 4320), (shutdown.text, 4320), (UP.text, 1)]
 
 
-def test_alternating_failures_are_stored_once() -> None:
+def test_two_alternating_failures_are_each_stored_once_with_a_count() -> None:
     other = HistoryEntry(kind=HistoryKind.MASTER, text="disconnected: timeout", warning=True)
     events = EventLog()
     for one in 3 * (DOWN, other):
@@ -70,7 +70,7 @@ def test_a_flapping_state_stops_adding_entries_and_increments_their_counts_inste
     ]
 
 
-def test_changes_of_phase_are_never_merged() -> None:
+def test_repeated_cluster_phase_changes_each_get_their_own_entry() -> None:
     """The timeline is drawn from them."""
     events = EventLog()
     for phase in 20 * ("degraded", "healthy"):
@@ -89,7 +89,7 @@ def test_an_event_after_a_long_pause_gets_a_new_entry() -> None:
     assert [entry.id for entry in events.after(1)] == [2]
 
 
-def test_operator_commands_are_evicted_last_but_leave_room_for_other_events() -> None:
+def test_a_full_event_log_keeps_half_of_its_entries_for_operator_commands() -> None:
     events = EventLog()
     for kind in (HistoryKind.ORDER, HistoryKind.TASK):
         for number in range(KEPT // 2 + 10):

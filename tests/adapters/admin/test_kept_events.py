@@ -30,7 +30,7 @@ def texts(events: EventLog) -> list[str]:
     return [entry.event.text for entry in events.since(None)[0]]
 
 
-def test_the_next_scheduler_continues_the_stored_history(tmp_path: Path) -> None:
+def test_the_event_history_and_its_ids_survive_scheduler_restarts(tmp_path: Path) -> None:
     """Event IDs stay valid, so that watchers can resume.  Restarts do not add pieces."""
     store = FileHistory(tmp_path, "")
     for number in range(20):
@@ -43,7 +43,9 @@ def test_the_next_scheduler_continues_the_stored_history(tmp_path: Path) -> None
     assert [entry.event.text for entry in events.since(last)[0]] == ["event 19"]
 
 
-def test_a_watcher_gets_stored_events_that_are_loaded_later(tmp_path: Path) -> None:
+def test_a_watching_client_gets_the_previous_schedulers_events_once_they_are_loaded(
+    tmp_path: Path,
+) -> None:
     """It gets each event once."""
     store, first, second = FileHistory(tmp_path, ""), EventLog(), EventLog()
     first.add(happened("before"), 0.0, NOON)

@@ -46,7 +46,7 @@ def test_two_readings_give_the_write_rate_and_commit_latency():
     assert found == Measurement(writes_per_second=10.0, commit_seconds=0.002, db_bytes=20480)
 
 
-def test_a_restarted_member_gives_no_measurement_for_that_interval():
+def test_no_load_is_computed_for_an_interval_in_which_the_member_restarted():
     """A restart resets its counters."""
     assert load_between(reading(10.0, 100), reading(20.0, 3)) is None
     assert load_between(reading(10.0, 100), reading(10.0, 100)) is None
@@ -61,7 +61,7 @@ def test_parsing_rejects_text_that_is_not_etcd_metrics(text):
         Reading.parse(text, 0.0)
 
 
-def test_a_member_that_catches_up_does_not_set_the_clusters_write_rate():
+def test_a_member_that_is_catching_up_does_not_inflate_the_clusters_write_rate():
     """It applies an hour's writes within seconds."""
     usual = Measurement(writes_per_second=10.0, commit_seconds=None, db_bytes=5)
     catching_up = Measurement(writes_per_second=9000.0, commit_seconds=0.5, db_bytes=4)

@@ -65,7 +65,7 @@ def test_a_standby_scheduler_exports_no_metrics_about_member_problems() -> None:
     assert scraped(standby)["etcd_mesos_findings,name=starting"] == 0
 
 
-def test_exactly_one_phase_and_one_role_have_the_value_1() -> None:
+def test_only_the_gauges_of_the_schedulers_current_phase_and_role_are_1() -> None:
     """The others are exported as 0 from the start, so that alerts can see them."""
     standby = evolve(START, phase="lost", leadership=Leadership(held=False, holder="x"))
     values = scraped(standby)
@@ -76,7 +76,7 @@ def test_exactly_one_phase_and_one_role_have_the_value_1() -> None:
     assert [k for k, v in roles.items() if v == 1] == ["etcd_mesos_role,role=standby"]
 
 
-def test_the_event_counter_includes_evicted_events() -> None:
+def test_the_event_counter_includes_events_dropped_from_the_full_event_log() -> None:
     events = EventLog()
     for number in range(KEPT + 5):
         events.add(HistoryEntry(kind=HistoryKind.TASK, text=str(number)), 5.0)

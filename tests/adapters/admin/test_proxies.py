@@ -89,7 +89,7 @@ def test_status_warns_from_30_days_before_a_proxys_certificate_expires_until_ren
         assert (hosts(admin), get(admin)["findings"]) == (["app-1"], [])
 
 
-def test_malformed_reports_and_those_for_another_framework_are_ignored():
+def test_a_proxy_is_not_listed_if_its_header_is_malformed_or_names_another_framework():
     bad_words = ("", "\x1b[2J", "a\n", "run this", "\u202e", "\ud800", "x" * 101, 7, None, ["a"])
     bad_times = ("soon", True, -1, 1e300, 10**400, float("nan"), float("inf"), [])
     with admin_after(HEALTHY) as (admin, _):

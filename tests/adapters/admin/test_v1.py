@@ -60,7 +60,7 @@ def test_watch_sends_the_status_and_then_live_events(leader):
         assert (event["kind"], event["warning"]) == ("master", True)
 
 
-def test_a_new_watcher_sees_the_effect_of_the_last_command(monkeypatch):
+def test_a_new_watch_starts_with_the_current_status_instead_of_a_cached_one(monkeypatch):
     """It must not get a status that was cached for an earlier watcher."""
     monkeypatch.setattr(watch, "TICK", 30.0)
 

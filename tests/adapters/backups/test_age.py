@@ -44,7 +44,7 @@ def test_encrypted_size_is_known_in_advance_and_the_data_round_trips(
 
 
 @pytest.mark.parametrize("data", [b"", b"age", b"not encrypted, and longer than the first line"])
-def test_unencrypted_data_passes_without_a_key(data: bytes) -> None:
+def test_unencrypted_data_is_read_unchanged_without_a_private_key(data: bytes) -> None:
     assert b"".join(age.plaintext(cut(data, 2), age.NO_KEYS, "x")) == data
 
 
@@ -71,14 +71,16 @@ def test_damage_is_always_detected_and_never_reported_as_a_wrong_key(at: int, fl
 
 
 @pytest.mark.parametrize("recipients", [(), (OTHER.public,)])
-def test_a_missing_or_wrong_key_raises_no_key_with_advice(recipients: tuple[str, ...]) -> None:
+def test_decrypting_with_a_missing_or_wrong_private_key_fails_with_advice(
+    recipients: tuple[str, ...],
+) -> None:
     for keys, advice in ((age.NO_KEYS, "set -backup-private-key-file"), (OURS, "no matching key")):
         with pytest.raises(age.NoKey, match=f"^x is encrypted .*{advice}") as raised:
             list(age.decrypt([sealed(b"data", OTHER)], keys, "x", recipients))
         assert KEY.private not in str(raised.value)
 
 
-def test_an_error_of_the_source_is_passed_on_and_no_thread_is_left() -> None:
+def test_encryption_propagates_an_error_from_its_input_and_leaks_no_thread() -> None:
     def broken() -> Iterator[bytes]:
         yield b"x" * 3 * CHUNK
         raise KeyError("the source")

@@ -53,14 +53,14 @@ def folder(tmp_path):
     return Folder(tmp_path)
 
 
-def test_only_the_index_and_the_newest_two_backups_are_read(folder):
+def test_listing_reads_only_the_index_file_and_the_metadata_of_the_newest_two_backups(folder):
     found = folder.catalogue()
     assert (len(found.backups), len(found.drills), len(folder.reads)) == (40, 40, 5)
     assert found == folder.without_index()
     assert INDEX not in folder.files()
 
 
-def test_a_stale_index_does_not_change_the_catalogue(folder):
+def test_the_list_of_backups_is_correct_even_if_the_index_file_is_stale(folder):
     for name, suffix in zip(folder.names[5:], (".db", ".json", ".drill"), strict=False):
         folder.delete(name + suffix)
     for age in range(10):
@@ -68,7 +68,7 @@ def test_a_stale_index_does_not_change_the_catalogue(folder):
     assert folder.catalogue() == folder.without_index()
 
 
-def test_a_manifest_is_read_again_when_deletions_make_its_backup_the_newest(folder):
+def test_listing_detects_a_corrupt_manifest_once_its_backup_becomes_the_newest(folder):
     for name in folder.names[:5]:
         folder.delete(f"{name}.json")
     folder.write(f"{folder.names[5]}.json", b"{")
@@ -99,7 +99,7 @@ def test_one_more_backup_does_not_rewrite_the_index(folder):
     assert (folder.path / INDEX).read_bytes() == before
 
 
-def test_a_scheduler_reads_old_manifests_once_if_the_index_cannot_be_written(folder):
+def test_a_scheduler_caches_backup_manifests_if_the_index_file_cannot_be_written(folder):
     expected, cache = folder.without_index(), CatalogueCache()
     (folder.path / INDEX).mkdir()
     folder.as_scheduler(cache)

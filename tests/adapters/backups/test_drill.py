@@ -111,7 +111,7 @@ def _log(source, *values):
     return manifest, sorted((source.folder / "backups" / f"{NAME}.log").iterdir())
 
 
-def test_drill_restores_the_change_log_and_names_a_bad_segment(source):
+def test_a_restore_drill_replays_the_change_log_and_reports_a_damaged_or_missing_file(source):
     manifest, segments = _log(source, "a", "b", "c")
     drill = source.drill(manifest)
     assert (drill.flawless, drill.hash_compared) == (True, True)

@@ -129,7 +129,9 @@ def folder(tmp_path: Path) -> Target:
 
 
 @pytest.mark.parametrize("kind", sorted(PLACES))
-def test_public_keys_are_enough_to_write_and_each_private_key_restores(kind, tmp_path) -> None:
+def test_a_backup_encrypted_for_two_public_keys_is_restored_with_either_private_key(
+    kind, tmp_path
+) -> None:
     with PLACES[kind](tmp_path) as place, stand(target := target_of(place)) as here:
         made = here.back_up()
         stored = content(target, f"{made.name}.db")
@@ -199,7 +201,7 @@ def test_a_changed_byte_marks_the_backup_damaged(folder: Target, tmp_path: Path,
         ("truncate_to", 1000, "1000 bytes"),
     ],
 )
-def test_a_backup_that_the_target_rejects_or_truncates_is_not_committed(
+def test_a_backup_that_the_storage_rejects_or_truncates_fails_and_is_not_listed(
     fault, value, reason, tmp_path
 ):
     sent = snapshot_like(20_000_000)  # more than the sockets hold
@@ -304,7 +306,9 @@ def test_no_plaintext_passes_between_executor_and_scheduler(folder: Target, tmp_
         assert PLAINTEXT not in seen
 
 
-def test_an_executor_trusts_only_the_certificate_in_its_url(folder: Target) -> None:
+def test_an_upload_fails_if_the_tls_certificate_differs_from_the_one_pinned_in_its_url(
+    folder: Target,
+) -> None:
     with stand(folder) as here:
         prepared = here.prepare()
         url = pinned(prepared.way.parts[0].partition("#")[0], self_signed().certificate)

@@ -130,7 +130,7 @@ def test_httpfs_works_as_a_target(tmp_path: Path) -> None:
         goes_round(target_of(access(address(server))), "x.db")
 
 
-def test_tokens_are_renewed_and_new_ones_taken_from_the_file(
+def test_an_expired_hdfs_token_is_replaced_from_the_credentials_file_without_a_restart(
     namenodes: list[FileServer], tmp_path: Path
 ) -> None:
     """The scheduler needs no restart."""

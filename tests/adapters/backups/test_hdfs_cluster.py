@@ -41,7 +41,7 @@ def upload(hdfs):
 
 
 @pytest.mark.parametrize("operation", [read, write, upload])
-def test_a_stopped_datanode_is_tried_once_and_named(hdfs, operation, caplog):
+def test_a_stopped_datanode_is_tried_only_once_and_its_address_is_logged(hdfs, operation, caplog):
     caplog.set_level("INFO", "etcdmesos")
     write(hdfs)
     hdfs.redirects.clear()
@@ -67,7 +67,7 @@ def test_uploads_avoid_the_datanode_of_a_failed_upload(hdfs):
     upload(hdfs)
 
 
-def test_excluded_datanodes_are_used_when_no_other_is_left(hdfs):
+def test_datanodes_that_failed_earlier_are_retried_when_no_other_is_left(hdfs):
     write(hdfs)
     hdfs.stop(NEAREST)
     hdfs.errors["DataNode"] = "IOException", "planted"

@@ -137,7 +137,7 @@ def test_a_deletion_that_hangs_delays_no_backup(scheduler: Scheduler, server: Fi
     assert scheduler.catalogue().backups == (second,)
 
 
-def test_a_truncated_backup_is_not_committed_but_the_next_backup_is(
+def test_a_truncated_backup_fails_verification_and_the_next_backup_succeeds(
     scheduler: Scheduler, server: FileServer
 ) -> None:
     good = scheduler.backed_up()
@@ -155,7 +155,7 @@ def test_a_truncated_backup_is_not_committed_but_the_next_backup_is(
     assert scheduler.catalogue().backups == (newer, good)
 
 
-def test_change_log_segments_can_be_marked_as_suspect_even_if_their_backup_is_damaged(scheduler):
+def test_change_log_files_marked_as_suspect_are_ignored_even_if_their_backup_is_damaged(scheduler):
     first = scheduler.backed_up()
     scheduler.now += 60
     damaged = scheduler.opened()
@@ -174,7 +174,9 @@ def test_verification_fails_if_nothing_was_uploaded(scheduler: Scheduler) -> Non
     assert scheduler.catalogue().backups == ()
 
 
-def test_abandoning_a_committed_backup_does_not_delete_it(scheduler: Scheduler) -> None:
+def test_cancelling_a_backup_that_is_already_complete_does_not_delete_it(
+    scheduler: Scheduler,
+) -> None:
     """The commit may succeed after the core has stopped waiting for it."""
     way = scheduler.opened()
     counted = scheduler.asks(counting(way, send(way.way, SENT)))
@@ -183,7 +185,9 @@ def test_abandoning_a_committed_backup_does_not_delete_it(scheduler: Scheduler) 
     assert scheduler.catalogue().backups == (counted.manifest,)
 
 
-def test_a_target_that_could_not_be_opened_is_opened_again(scheduler: Scheduler) -> None:
+def test_a_backup_succeeds_after_an_earlier_failure_to_open_the_backup_storage(
+    scheduler: Scheduler,
+) -> None:
     scheduler.unreachable = True
     assert scheduler.failure(OPEN) == "no credentials"
     scheduler.unreachable = False

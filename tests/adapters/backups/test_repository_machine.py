@@ -381,7 +381,7 @@ TestSharedRepository.settings = settings(
 
 
 @pytest.mark.parametrize("lost", LOSSES, ids=lambda lost: "".join(sorted(lost)))
-def test_restores_stay_correct_after_damage_in_the_middle_of_a_history(lost):
+def test_restores_stay_correct_after_damage_in_the_middle_of_a_series_of_backups(lost):
     """A short random run does not reach every kind of loss."""
     machine = SharedRepository()
     machine.bootstrap_both(key=None, intervals=6, lost=lost)

@@ -100,13 +100,13 @@ def test_retries_are_bounded(store):
     assert len(server.clients) == len(calls.PAUSES) + 1
 
 
-def test_a_server_that_is_down_is_reported_without_a_pause(monkeypatch):
+def test_a_refused_connection_fails_at_once_without_a_retry(monkeypatch):
     monkeypatch.setattr(calls.time, "sleep", lambda _: pytest.fail("it was retried"))
     with pytest.raises(TargetFailed, match="connection refused"):
         target_of(access(f"http://127.0.0.1:{free_port()}")).files()
 
 
-def test_targets_and_threads_share_connections(store):
+def test_connections_to_the_backup_storage_are_reused_across_clients_and_threads(store):
     place, server = store
     for name in NAMES:
         target_of(place).write(name, name.encode())
@@ -206,7 +206,7 @@ def test_hdfs_is_listed_in_pages(tmp_path):
         assert target_of(hdfs(server)).files() == NAMES
 
 
-def test_hdfs_error_with_status_200_is_not_an_empty_folder(tmp_path):
+def test_an_hdfs_listing_fails_on_an_error_response_even_if_its_status_is_200(tmp_path):
     class Failing(WebHdfsHandler):
         def give(self):
             self.complain(200, "IOException")

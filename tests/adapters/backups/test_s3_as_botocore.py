@@ -93,7 +93,7 @@ def test_changed_keys_in_the_aws_credentials_file_are_used(store: str, aws: Path
     assert [signed_by("first"), signed_by("second")] == ["first", "second"]
 
 
-def test_keys_that_change_during_an_upload_are_used(
+def test_aws_access_keys_rotated_during_an_upload_sign_the_next_request(
     store: str, aws: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Keys that a cron job writes expire after an hour, even during an upload."""

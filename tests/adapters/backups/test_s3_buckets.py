@@ -63,13 +63,13 @@ def test_an_endpoint_that_cannot_serve_the_region_is_reported(aws, place):
     assert len(aws.signatures) == 2
 
 
-def test_an_invalid_region_is_not_followed(aws, place):
+def test_a_redirect_to_an_invalid_region_name_fails_the_request(aws, place):
     aws.region = "not.a.region"
     with pytest.raises(TargetFailed, match="refused with 301"):
         target_of(place).files()
 
 
-def test_only_the_public_endpoints_of_aws_move_with_the_region():
+def test_only_standard_aws_endpoints_are_rewritten_for_the_buckets_region():
     for public in ("https://s3.us-east-1.amazonaws.com", "https://s3.amazonaws.com"):
         assert endpoint_in("eu-west-1", public) == "https://s3.eu-west-1.amazonaws.com"
     for other in ("https://s3.us-east-1.example", "https://s3-fips.us-east-1.amazonaws.com"):
@@ -112,7 +112,7 @@ def test_the_change_log_of_a_lost_backup_is_found_among_many_deleted_change_logs
     assert len(aws.signatures) < 20
 
 
-def test_a_store_that_times_out_on_many_delete_markers_is_listed_by_folder(aws, place):
+def test_listing_falls_back_to_single_folders_if_s3_times_out_on_many_delete_markers(aws, place):
     log = ChangeLog(target_of(place))
     segments = add_logs(aws, log, 20, kept={7: 1})
     aws.max_markers = 1

@@ -67,7 +67,7 @@ def test_hdfs_does_not_list_a_file_that_is_being_written(tmp_path: Path) -> None
         assert list(server.stored()) == ["1.seg"]
 
 
-def test_a_subfolder_uses_new_credentials(tmp_path: Path) -> None:
+def test_requests_for_a_subfolder_pick_up_rotated_credentials(tmp_path: Path) -> None:
     with file_server(tmp_path) as server:
         lines = ["Bearer expired"]
         log = opener(evolve(access(server.url), reread=lambda: tuple(lines)), CLUSTER)().below(LOG)
@@ -110,7 +110,7 @@ def test_many_change_log_folders_on_s3_are_listed_with_one_request(
     assert len(front.ways.asked) == 1
 
 
-def test_delete_folder_works_on_s3_without_bulk_delete_or_404s(
+def test_delete_folder_works_on_an_s3_store_without_bulk_delete(
     behind_front: tuple[Target, S3Front],
 ) -> None:
     target, front = behind_front

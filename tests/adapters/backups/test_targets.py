@@ -81,7 +81,9 @@ def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifes
     return made
 
 
-def test_a_late_upload_of_an_abandoned_backup_is_unfinished_and_deletable(target: Target) -> None:
+def test_a_snapshot_uploaded_after_its_backup_was_cancelled_is_listed_as_unfinished(
+    target: Target,
+) -> None:
     """An executor that the scheduler could not reach may still upload."""
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
@@ -113,7 +115,7 @@ def test_a_snapshot_without_a_manifest_is_listed_as_unfinished(target: Target) -
 
 
 @pytest.mark.parametrize("wrong", ["truncated", "changed", "another"])
-def test_a_snapshot_that_reads_back_differently_is_not_committed(
+def test_a_backup_fails_verification_if_the_stored_snapshot_differs_from_the_sent_one(
     target: Target, wrong: str
 ) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
@@ -140,7 +142,9 @@ def test_deleting_a_backup_removes_its_files_and_no_others(target: Target) -> No
     assert target.files() == ("operators-own.txt",)
 
 
-def test_a_backup_with_an_invalid_manifest_is_neither_usable_nor_unfinished(target: Target) -> None:
+def test_a_backup_with_an_invalid_manifest_is_not_listed_as_complete_or_unfinished(
+    target: Target,
+) -> None:
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
     name = repository.new_name(ORIGIN, 1, 1)
     target.write(name + ".db", snapshot_like(100))
@@ -150,7 +154,9 @@ def test_a_backup_with_an_invalid_manifest_is_neither_usable_nor_unfinished(targ
     assert catalogue.unfinished == ()
 
 
-def test_clusters_do_not_see_each_other(place: Access, target: Target) -> None:
+def test_clusters_that_share_backup_storage_do_not_see_each_others_files(
+    place: Access, target: Target
+) -> None:
     other = opener(place, CLUSTER + "-2")()
     backup(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(100))
     assert other.files() == ()
@@ -239,7 +245,7 @@ def test_a_login_page_is_not_mistaken_for_an_empty_target() -> None:
                 target_of(place).files()
 
 
-def test_a_409_advises_creating_the_clusters_folder() -> None:
+def test_the_error_for_http_409_advises_creating_the_clusters_backup_folder() -> None:
     """WebDAV responds with 409 to a PUT into a missing folder."""
     with peer(answering(b"HTTP/1.1 409 Conflict\r\nContent-Length: 4\r\n\r\nhtml")) as url:
         assert "create the cluster's folder first" in _refusal(access(f"{url}/x"))
@@ -350,7 +356,9 @@ def test_a_fetched_snapshot_is_readable_only_by_its_owner(tmp_path: Path) -> Non
     assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_a_killed_executors_partial_file_is_unfinished_and_deletable(tmp_path: Path) -> None:
+def test_a_partially_written_backup_file_is_listed_as_unfinished_and_can_be_deleted(
+    tmp_path: Path,
+) -> None:
     """In a power cut the scheduler dies too, and never abandons the upload."""
     target = DirectoryTarget(tmp_path)
     repository = BackupRepository(target, CLUSTER, lambda: NOW)
@@ -386,7 +394,9 @@ def test_an_indexed_but_missing_manifest_does_not_hide_other_backups(tmp_path: P
 
 
 @pytest.mark.parametrize("kind", sorted(PLACES))
-def test_a_trial_write_leaves_no_file_folder_or_index(kind: str, tmp_path: Path) -> None:
+def test_checking_write_access_leaves_nothing_in_the_backup_storage(
+    kind: str, tmp_path: Path
+) -> None:
     with PLACES[kind](tmp_path) as place:
         try_writing(place, "demo")
         assert target_of(place).files() == ()

@@ -37,7 +37,7 @@ def found(member: EtcdProcess, finder: Finder | None = None) -> FoundMember:
     [(VERSIONS[0], NO_GATEWAY), (VERSIONS[-1], "--listen-client-http-urls={}")],
     ids=["switched off", "at another port"],
 )
-def test_an_external_member_needs_no_json_gateway(
+def test_an_external_etcd_can_be_probed_and_reconfigured_without_its_json_gateway(
     tmp_path: Path, version: str, option: str
 ) -> None:
     option = option.format(f"http://127.0.0.1:{free_port()}")
@@ -120,7 +120,7 @@ def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_certificate_with_a_common_name_still_needs_the_password(
+def test_inspecting_etcd_with_auth_requires_a_password_even_with_a_cert_for_user_root(
     tmp_path: Path, version: str
 ) -> None:
     """etcd accepts the certificate, but new members will need the password too."""
@@ -156,7 +156,7 @@ def test_a_certificate_with_a_common_name_still_needs_the_password(
     ],
     ids=["accepted", "new CA unknown", "old CA unknown", "common name required"],
 )
-def test_the_trial_handshake_shows_whether_new_peers_would_be_accepted(
+def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_members(
     tmp_path: Path, old_trust_new: bool, new_trust_old: bool, option: str, said: str | None
 ) -> None:
     """How a refusal reads depends on whether the TLS alert arrives before the reset."""

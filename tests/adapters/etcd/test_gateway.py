@@ -169,7 +169,7 @@ def test_without_quorum_status_works_but_the_linearizable_member_list_fails(
         assert not failed.certain or "unhealthy" in str(failed)
 
 
-def test_a_refused_connection_is_a_certain_failure() -> None:
+def test_a_call_whose_connection_is_refused_is_reported_as_definitely_not_applied() -> None:
     """Nothing was sent."""
     failed = refusal(Gateway(f"http://127.0.0.1:{free_port()}").status)
     assert (failed.outcome, str(failed)) == (Outcome.UNREACHABLE, "connection refused")
@@ -214,7 +214,7 @@ def test_a_refused_connection_is_a_certain_failure() -> None:
         ),
     ],
 )
-def test_each_bad_response_has_its_outcome_and_reason(
+def test_a_bad_response_counts_as_a_definite_failure_only_if_etcd_refused_the_call(
     answer: bytes, outcome: Outcome, reason: str
 ) -> None:
     """Only a refusal by etcd itself is a certain failure."""
@@ -307,7 +307,7 @@ def test_a_bad_member_id_is_refused_before_it_is_sent() -> None:
         Gateway(f"http://127.0.0.1:{free_port()}").remove_member("42")
 
 
-def test_the_gateway_needs_no_heavy_package() -> None:
+def test_importing_the_gateway_client_does_not_load_grpc_or_other_large_packages() -> None:
     """The executor imports it: grpc, etcd3, kazoo, starlette, cattrs must stay out."""
     # A .pth file of protobuf loads `google` into every interpreter: only what comes on top counts.
     program = (

@@ -48,7 +48,7 @@ def all_compared(cluster, user=None):
     return until(complete, "all three hashes can be compared")
 
 
-def test_hashes_reveal_a_changed_byte_in_an_idle_compacted_cluster_with_users(cluster):
+def test_comparing_hashes_finds_a_corrupt_member_after_compaction_with_auth_enabled(cluster):
     """At the compacted revision 3.4 refuses a hash by number, and 3.5 has a stored one."""
     url = cluster.members[0].client_url
     put(url, "account", "balance=1000")
@@ -62,7 +62,7 @@ def test_hashes_reveal_a_changed_byte_in_an_idle_compacted_cluster_with_users(cl
     assert (refused.hashes, len(refused.failures)) == ({}, 3)
 
 
-def test_hashes_reveal_a_members_missing_writes_in_an_idle_compacted_or_busy_cluster(cluster):
+def test_comparing_hashes_finds_a_member_that_is_missing_writes(cluster):
     """The damaged member's transactions fail while a value is wrong.
 
     Once the value is repaired, its hash is right for its own revision.
@@ -103,7 +103,7 @@ def test_a_compaction_at_revision_zero_causes_no_hash_conflict(cluster):
     assert not all_compared(cluster).conflicts
 
 
-def test_hashing_reports_foreign_and_dead_members_as_failures(cluster):
+def test_hashing_fails_for_a_member_that_is_dead_or_has_another_cluster_id(cluster):
     assert "another cluster" in hashed(cluster, cluster_id="1" * 16).failures["m0"]
     cluster.members[0].kill()
     found = hashed(cluster, cluster_id=cluster.members[1].status().cluster_id)
@@ -115,7 +115,7 @@ def test_hashing_skips_members_whose_writes_it_would_block_too_long(cluster):
     assert (found.hashes, "would block the member's writes" in found.failures["m2"]) == ({}, True)
 
 
-def test_members_never_differ_while_a_client_deletes_and_compacts(cluster):
+def test_concurrent_deletes_and_compactions_cause_no_false_hash_mismatch(cluster):
     """Some compactions leave no key, and then etcd also hashes what it has yet to delete."""
     url, done, compactions = cluster.members[0].client_url, threading.Event(), []
     every = {"key": to_base64("k"), "range_end": to_base64("l")}

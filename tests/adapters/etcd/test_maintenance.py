@@ -56,7 +56,7 @@ def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> No
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_writes_during_compaction_are_not_reported_as_growth_caused_by_defragmenting(
+def test_the_size_reported_before_defragmenting_includes_writes_made_during_compaction(
     version: str, tmp_path: Path
 ) -> None:
     with etcd_cluster(version, 1, tmp_path) as cluster:
@@ -80,7 +80,7 @@ def test_writes_during_compaction_are_not_reported_as_growth_caused_by_defragmen
     assert event.sizes.before >= event.sizes.after > 100_000
 
 
-def test_a_refused_connection_is_a_certain_failure() -> None:
+def test_defragmenting_and_disarming_an_alarm_fail_if_the_connection_is_refused() -> None:
     url = "http://127.0.0.1:1"
     alarm = Alarm("0" * 16, "NOSPACE")
     for command in (
@@ -90,7 +90,7 @@ def test_a_refused_connection_is_a_certain_failure() -> None:
         assert outcome(command) == CommandFailed(command=command, reason="connection refused")
 
 
-def test_a_timeout_leaves_the_outcome_unknown() -> None:
+def test_disarming_an_alarm_reports_an_unknown_outcome_on_a_timeout() -> None:
     """etcd may still carry out the request."""
     events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     alarm = Alarm("0" * 16, "NOSPACE")

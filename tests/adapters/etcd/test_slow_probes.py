@@ -58,7 +58,7 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
         assert until(blocked_probe, "a probe finds the database blocked").health.serving_voter
 
 
-def test_a_probe_with_a_token_waits_for_a_late_tls_handshake(tmp_path, monkeypatch):
+def test_an_authenticated_probe_succeeds_despite_a_slow_tls_handshake(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     ctl.run(["ca", "init"], {})
     ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
@@ -85,7 +85,7 @@ def test_a_write_probe_with_an_extended_timeout_waits_for_a_briefly_frozen_membe
     assert isinstance(result_of(write, progress_timeout=1.0), ProgressMade)
 
 
-def test_the_response_time_includes_the_time_in_which_etcd_did_not_run(member):
+def test_the_measured_response_time_includes_the_time_that_etcd_was_frozen(member):
     member.signal(signal.SIGSTOP)
     assert response_delay(member.client_url, 0.1) is None
     threading.Timer(1.0, member.signal, [signal.SIGCONT]).start()

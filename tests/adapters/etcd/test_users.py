@@ -80,7 +80,7 @@ def test_status_without_credentials_matches_what_root_sees(guarded: EtcdCluster)
         assert told.serving_voter
 
 
-def test_a_probe_reads_fsyncs_without_a_user(guarded: EtcdCluster) -> None:
+def test_a_probe_reads_fsync_metrics_without_credentials(guarded: EtcdCluster) -> None:
     """It reads them only on request.  The totals rise with a write."""
     events: queue.SimpleQueue[object] = queue.SimpleQueue()
     url = guarded.members[0].client_url
@@ -148,7 +148,7 @@ def test_a_full_etcd_reports_nospace_and_passes_the_write_probe_without_credenti
         assert progress(full) == ProgressMade(member="m")
 
 
-def test_status_raises_the_access_error_if_its_fallback_fails_too() -> None:
+def test_status_raises_an_access_error_if_etcd_denies_every_request() -> None:
     said = b'{"message":"etcdserver: user name is empty","code":3}'
     answer = b"HTTP/1.1 400 Bad Request\r\nContent-Length: %d\r\n\r\n%b" % (len(said), said)
     with peer(answering(answer)) as url:
@@ -181,7 +181,9 @@ def test_a_snapshot_requires_a_token(guarded: EtcdCluster) -> None:
             pass
 
 
-def test_a_restarted_member_accepts_the_token_from_a_later_probe(guarded: EtcdCluster) -> None:
+def test_probing_a_restarted_member_yields_a_new_auth_token_that_it_accepts(
+    guarded: EtcdCluster,
+) -> None:
     """A member keeps tokens only in memory.
 
     After a status request to it, the next test write yields a token that it accepts, so that its
@@ -319,7 +321,7 @@ def test_the_last_known_credentials_are_used_if_the_file_is_unreadable(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_token_from_the_previous_cluster_does_not_block_calls(
+def test_an_auth_token_from_before_a_reseed_does_not_block_calls(
     version: str, tmp_path: Path
 ) -> None:
     """etcd waits on a token from beyond its applied index, as happens after a reseed.

@@ -218,7 +218,9 @@ def test_watch_finds_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None
         assert ttls(last) == [*expected, (7, 3600)]
 
 
-def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificates: Path) -> None:
+def test_watch_detects_that_auth_is_enabled_even_with_a_certificate_for_user_root(
+    etcd: Etcd, certificates: Path
+) -> None:
     root = identity_from_files(
         *(str(certificates / name) for name in ("ca.crt", "root.crt", "root.key"))
     )
@@ -255,7 +257,7 @@ def test_watch_works_without_a_metrics_endpoint(
             assert following.look() == (header.revision, Users(0, enabled=False))
 
 
-def test_watch_reads_the_stored_auth_state_without_writing(etcd: Etcd) -> None:
+def test_watch_detects_auth_changes_without_adding_raft_entries(etcd: Etcd) -> None:
     following = etcd.watch(1)
 
     def disable() -> None:
@@ -276,7 +278,7 @@ def test_watch_reads_the_stored_auth_state_without_writing(etcd: Etcd) -> None:
     etcd.wait_for(etcd.put("the stream goes on"))
 
 
-def test_watch_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
+def test_watch_fails_if_a_revision_that_it_needs_was_compacted(etcd: Etcd) -> None:
     """This includes a compacted delete, which etcd 3.4.23 would silently omit."""
     before = etcd.put("a")
     etcd.client.delete("a")
@@ -288,7 +290,7 @@ def test_watch_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
     assert [one.number for one in etcd.taken] == [before + 2]
 
 
-def test_watch_reports_an_oversized_message_as_missed(
+def test_watch_fails_on_an_oversized_message_as_if_the_revision_were_compacted(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "MESSAGE_BYTES_MAX", 10_000)
@@ -326,7 +328,7 @@ def test_watch_fails_when_the_member_is_frozen_or_gone(
         assert not isinstance(failure(one), RevisionCompacted)
 
 
-def test_watch_fails_when_revisions_stop_arriving(
+def test_watch_fails_if_etcd_has_a_new_revision_that_is_not_delivered(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An idle stream is no failure."""

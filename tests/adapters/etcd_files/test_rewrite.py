@@ -88,7 +88,9 @@ def test_rewriting_a_snapshot_fails_and_names_the_revision_that_is_missing(
 
 
 @pytest.mark.parametrize("error", [ValueError("x"), IndexError("x"), OSError("x")])
-def test_revisions_are_read_lazily_and_their_errors_propagate(snapshot, tmp_path, error):
+def test_rewriting_a_snapshot_raises_an_input_error_only_if_it_needs_that_revision(
+    snapshot, tmp_path, error
+):
     def revisions(last):
         yield from map(put, range(LAST + 1, last + 1))
         raise error
@@ -107,7 +109,7 @@ def test_the_source_is_never_overwritten(snapshot):
     assert facts_of(snapshot).revision == LAST
 
 
-def test_each_lease_has_its_last_known_ttl(snapshot, tmp_path):
+def test_a_rewritten_snapshot_gives_each_lease_its_last_known_ttl(snapshot, tmp_path):
     """There are more leases than the writer holds in memory."""
     many = [(lease, 77) for lease in range(10, 12_000)]
     leases = [(1, 0), (2, 0), (3, 5), (4, 5), (5, 0), (2**64 - 1, 9), *many, (3, 0), (4, 6), (5, 7)]
@@ -119,7 +121,9 @@ def test_each_lease_has_its_last_known_ttl(snapshot, tmp_path):
     assert [(one.number(1), one.number(2)) for one in stored] == expected
 
 
-def test_reports_the_guessed_ttls_of_leases_that_have_a_key(snapshot, tmp_path):
+def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_guess(
+    snapshot, tmp_path
+):
     """Lease 1 has a former TTL, 3 becomes known, and 4 loses its key."""
     puts = [(b"a", 1, 0), (b"b", 2, 0), (b"c", 3, 0), (b"d", 3, 9), (b"e", 4, 0), (b"e", 0, 0)]
     revisions = (put(n, key, 1, lease, ttl) for n, (key, lease, ttl) in enumerate(puts, LAST + 1))

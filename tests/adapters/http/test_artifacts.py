@@ -142,7 +142,9 @@ def test_close_aborts_a_download_in_progress(server: ArtifactServer) -> None:
             download.read()
 
 
-def test_close_releases_the_temporary_copies(files: dict[str, Path], tmp_path: Path) -> None:
+def test_closing_the_artifact_server_leaks_no_file_descriptors(
+    files: dict[str, Path], tmp_path: Path
+) -> None:
     before = open_files()
     server = ArtifactServer(files, "127.0.0.1", 0)
     assert len(open_files()) == len(before) + 2
@@ -184,7 +186,7 @@ def test_an_unusable_binary_is_a_usage_error_with_its_path(tmp_path: Path) -> No
         assert str(caught.value) == line.format(path)
 
 
-def test_failing_to_make_a_temporary_copy_is_a_retryable_error(
+def test_failing_to_copy_an_artifact_to_the_temporary_folder_is_a_retryable_error(
     files: dict[str, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A full temporary folder is not a usage error, so a supervisor should retry."""

@@ -121,7 +121,7 @@ def test_an_unroutable_address_does_not_mask_the_real_error(monkeypatch):
             fetched(f"http://ended:{free_port()}/")
 
 
-def test_a_name_is_looked_up_again_after_a_lack_of_threads(monkeypatch):
+def test_dns_lookups_resume_after_a_resolver_thread_failed_to_start(monkeypatch):
     """Otherwise a server that has moved would be unreachable until the next restart."""
 
     def refuse(_thread):

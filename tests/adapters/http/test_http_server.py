@@ -115,7 +115,9 @@ def test_a_port_in_use_is_a_usage_error(server: HttpServer) -> None:
         ("127.0.0.1", 70000, BadUsage, "70000"),
     ],
 )
-def test_a_missing_address_is_temporary_and_a_bad_port_is_not(host, port, error, reason):
+def test_an_unavailable_listen_address_is_a_retryable_error_but_a_bad_port_is_not(
+    host, port, error, reason
+):
     with pytest.raises(error, match=reason) as caught:
         HttpServer(app(), host, port).start()
     assert "\n" not in str(caught.value)

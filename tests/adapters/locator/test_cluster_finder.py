@@ -87,7 +87,7 @@ def test_the_master_is_read_only_once_while_the_scheduler_responds(
     assert word.asked == 3 * ["/stats"]
 
 
-def test_a_loopback_client_url_is_replaced_by_the_schedulers_url_for_it(
+def test_a_members_loopback_url_is_replaced_by_the_url_that_the_scheduler_reports(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """External members may advertise etcd's default, http://localhost:2379.
@@ -124,7 +124,7 @@ def test_a_standby_is_skipped_for_the_next_scheduler(
     assert there.asked == [SUMMARY, TASKS]
 
 
-def test_a_member_with_tls_makes_the_error_ask_for_certificates(
+def test_finding_a_tls_cluster_without_certificates_fails_and_asks_for_them(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """An "untrusted certificate" error would not say that a client certificate is required."""
@@ -152,7 +152,7 @@ def test_the_finder_follows_a_standbys_pointer_to_the_active_scheduler(
 
 
 @pytest.mark.parametrize("path", [STATE, OLD_STATE])
-def test_an_older_master_is_asked_for_its_state(
+def test_the_finder_reads_the_full_state_of_a_mesos_master_without_state_summary(
     servers: list[Server], etcd: EtcdCluster, path: str
 ) -> None:
     """Old masters have no /state-summary."""
@@ -175,7 +175,7 @@ def test_a_master_that_cannot_filter_tasks_is_asked_for_its_state(
     assert there.asked == [SUMMARY, TASKS, STATE]
 
 
-def test_only_the_scheduler_decides_between_two_responding_clusters(
+def test_if_two_clusters_respond_the_finder_uses_the_one_that_the_scheduler_reports(
     servers: list[Server], etcd: EtcdCluster, another: EtcdCluster
 ) -> None:
     """Old members may survive a reseed.
@@ -243,7 +243,7 @@ def test_the_cluster_is_not_used_during_a_reseed(servers: list[Server], etcd: Et
     assert looking.find() == found
 
 
-def test_the_last_found_cluster_stays_valid_while_the_scheduler_reports_no_cluster(
+def test_a_scheduler_that_is_still_starting_does_not_invalidate_the_last_found_cluster(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """The scheduler may still be loading its record."""
@@ -270,7 +270,7 @@ def test_the_last_found_cluster_stays_valid_while_the_scheduler_reports_no_clust
         ({SUMMARY: 7}, "cannot be read"),
     ],
 )
-def test_the_error_says_in_one_line_what_is_missing(
+def test_failing_to_find_the_cluster_gives_a_one_line_reason(
     servers: list[Server], bodies: dict[str, Any], why: str
 ) -> None:
     there = master(servers, others=bodies)
@@ -325,7 +325,7 @@ def test_the_admin_port_has_a_default() -> None:
 @pytest.mark.parametrize(
     "body", [{"cluster_name": "d"}, stats(cluster_name="d"), [], "text", stats(role="standby")]
 )
-def test_stats_that_are_foreign_malformed_or_from_a_standby_are_not_used(
+def test_the_finder_ignores_stats_that_are_malformed_or_not_from_the_active_scheduler(
     servers: list[Server], body: Any
 ) -> None:
     servers.append(Server({"/stats": body}))
@@ -335,7 +335,7 @@ def test_stats_that_are_foreign_malformed_or_from_a_standby_are_not_used(
     assert str(servers[0].address) in search.scheduler_failure
 
 
-def test_a_half_renewed_certificate_raises_not_found_instead_of_bad_usage() -> None:
+def test_a_tls_certificate_that_does_not_match_its_key_yet_is_a_retryable_error() -> None:
     """The certificate is replaced just before its key, so a retry can succeed."""
 
     def tls_identity() -> Identity:

@@ -228,7 +228,7 @@ def _files(system: str, front: TlsFront) -> dict[str, str]:
     }
 
 
-def test_the_url_of_a_scheduler_need_not_be_in_a_list(
+def test_discover_accepts_a_single_string_as_admin_urls(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
     """The characters of a string must not be treated as a list of hosts."""

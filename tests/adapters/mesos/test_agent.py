@@ -110,7 +110,7 @@ def test_the_agents_events_are_posted_in_order(
         (500, "", ev.CommandUnknown),
     ],
 )
-def test_only_status_400_refuses_an_update_permanently(
+def test_a_status_update_counts_as_permanently_rejected_only_on_http_400(
     agent: ScriptedAgent,
     posted: Posted,
     port: MesosExecutor,
@@ -213,7 +213,7 @@ def test_a_lost_subscription_is_reported_once_and_not_renewed(
     ("status", "text"),
     [(503, "Agent has not finished recovery"), (400, "Framework cannot be found"), (404, "")],
 )
-def test_a_refused_subscription_posts_disconnected_with_the_reason(
+def test_a_refused_subscription_is_reported_as_a_disconnect_with_the_reason(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, status: int, text: str
 ) -> None:
     agent.refuses = (status, text)

@@ -167,7 +167,7 @@ def test_each_command_is_sent_as_its_mesos_v1_api_call(
     posted.nothing_more(0.05)
 
 
-def test_the_calls_table_covers_every_command_except_subscribe() -> None:
+def test_every_mesos_command_except_subscribe_has_a_test_case() -> None:
     assert {type(c) for c, _, _ in CALLS} | {Subscribe} == set(MesosScheduler.carries_out)
 
 
@@ -210,7 +210,7 @@ def test_a_command_meant_for_another_adapter_fails_as_unsupported(
         ("504 Gateway Timeout", b"", CommandUnknown, "504"),
     ],
 )
-def test_an_error_status_makes_the_call_failed_or_unknown(
+def test_an_http_error_is_reported_as_a_failure_unless_the_call_may_have_taken_effect(
     subscribed: MesosScheduler,
     master: ScriptedMaster,
     posted: Posted,
@@ -241,7 +241,7 @@ def test_a_truncated_or_garbled_response_makes_the_outcome_unknown(
     assert "no answer from" in posted.next(CommandUnknown).reason
 
 
-def test_the_status_of_a_response_counts_even_if_its_body_is_truncated(
+def test_the_http_status_decides_a_calls_outcome_even_if_the_body_is_truncated(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
     master.on_call = lambda peer: peer.send(b"HTTP/1.1 202 Accepted\r\nContent-Length: 9\r\n\r\nx")
@@ -272,7 +272,7 @@ def test_a_call_that_times_out_has_an_unknown_outcome(
         assert "no answer from" in reason
 
 
-def test_calls_behind_a_slow_one_expire_unsent(
+def test_calls_queued_behind_a_hanging_call_time_out_without_being_sent(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Each command finishes within twice the call timeout, however long the queue is."""

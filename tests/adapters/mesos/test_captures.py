@@ -82,7 +82,7 @@ def test_a_returning_agents_task_goes_from_unreachable_to_running(
         ("stream_sub_bad_role.raw", "not a valid role"),
     ],
 )
-def test_a_refused_framework_posts_a_single_refusal(
+def test_a_real_masters_rejection_of_the_framework_is_reported_exactly_once(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted, name: str, message: str
 ) -> None:
     [event] = events_of(name, master, schedulers, posted)

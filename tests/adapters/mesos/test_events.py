@@ -67,7 +67,7 @@ def subscribe_to(
     posted.next(Subscribed)
 
 
-def test_each_mesos_event_except_heartbeats_posts_one_event(
+def test_each_mesos_event_except_heartbeats_is_passed_to_the_scheduler_once(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
@@ -184,7 +184,7 @@ def test_a_malformed_event_is_logged_and_skipped(
     assert skipped, caplog.records
 
 
-def test_a_record_that_is_not_json_is_skipped(
+def test_a_recordio_frame_that_is_not_json_is_skipped(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Its framing is valid, so the stream continues."""
@@ -249,7 +249,7 @@ def test_one_bad_offer_does_not_spoil_the_others(
     assert [o.id for o in posted.next(OffersReceived).offers] == ["o-99"]
 
 
-def test_status_updates_are_acknowledged_only_when_the_controller_requests_it(
+def test_the_adapter_does_not_acknowledge_a_status_update_until_it_is_told_to(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """pymesos would acknowledge at once; here the controller does, when it has saved."""
@@ -274,7 +274,7 @@ def test_status_updates_are_acknowledged_only_when_the_controller_requests_it(
     }
 
 
-def test_inverse_offers_and_their_rescinding_are_posted(
+def test_inverse_offers_and_their_rescinding_are_passed_to_the_scheduler(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     window = {"start": {"nanoseconds": 5 * 10**9}, "duration": {"nanoseconds": 10**9}}
@@ -309,7 +309,7 @@ def test_unreadable_inverse_offers_are_declined_at_once(
     posted.nothing_more()
 
 
-def test_an_error_event_posts_a_refusal_and_ends_the_subscription(
+def test_a_mesos_error_event_is_reported_and_ends_the_subscription(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     subscribe_to(
@@ -372,7 +372,7 @@ def test_a_connection_reset_posts_disconnected(
     assert "reset by peer" in posted.next(Disconnected).reason
 
 
-def test_the_scheduler_outlives_a_bad_master_and_subscribes_again(
+def test_the_scheduler_can_subscribe_again_after_a_malformed_response_from_the_master(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,

@@ -126,7 +126,7 @@ def test_a_redirect_loop_fails_after_three_redirects(
         (lambda peer: peer.answer("200 OK", b" " * 2000), "larger than 1000 bytes"),
     ],
 )
-def test_a_failure_says_why(
+def test_a_failed_read_of_the_masters_state_is_reported_with_its_reason(
     master: ScriptedMaster, posted: Posted, reader: Reader, script: Script, said: str
 ) -> None:
     """A read changes nothing, so its outcome is never unknown."""

@@ -78,7 +78,7 @@ def _answer(*events: object) -> bytes:
     return head.encode() + b"".join(chunks)
 
 
-def test_a_stream_may_be_split_anywhere() -> None:
+def test_the_same_events_are_decoded_wherever_the_byte_stream_is_split() -> None:
     """At every byte boundary, and into single bytes, the same events come out."""
     events = [subscribed_event(), {"type": "HEARTBEAT"}, {"type": "HEARTBEAT"}]
     answer = _answer(*events)
@@ -92,7 +92,7 @@ def _offers_of(megabytes: int) -> dict[str, Any]:
     return {"type": "OFFERS", "offers": {"offers": many}}
 
 
-def test_large_offers_arrive(
+def test_an_offers_event_of_several_megabytes_is_delivered(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """A large cluster sends all its offers in one event."""

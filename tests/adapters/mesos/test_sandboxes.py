@@ -111,7 +111,7 @@ def test_a_file_is_read_from_a_given_byte_offset():
         assert sandboxes.read("agent-1", "/x", 11) == FileChunk(text="", end=11)
 
 
-def test_agents_with_certificates_for_their_names_are_asked_by_name(tmp_path):
+def test_an_agent_with_tls_is_contacted_by_the_host_name_in_its_certificate(tmp_path):
     with mesos(b"a line", tls=tmp_path) as sandboxes:
         assert sandboxes.read("agent-1", "/x", 0).text == "a line"
 
@@ -139,6 +139,6 @@ def test_a_listing_has_the_names_without_their_folder():
 @pytest.mark.parametrize(
     ("body", "status"), [(b"[]", 404), (b'[{"path": "/x/stderr"}, {}]', 200), (b'{"a": 1}', 200)]
 )
-def test_an_unknown_path_or_a_malformed_answer_is_not_a_listing(body, status):
+def test_listing_a_sandbox_fails_on_an_unknown_path_or_a_malformed_response(body, status):
     with mesos(body, status) as sandboxes, pytest.raises(Unreadable):
         sandboxes.entries("agent-1", "/x")

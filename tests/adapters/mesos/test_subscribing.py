@@ -118,7 +118,7 @@ def test_the_next_address_of_a_host_name_is_tried_if_the_first_is_down(
         assert posted.next(Subscribed).master == f"masters:{port}"
 
 
-def test_calls_are_made_while_name_servers_are_silent(
+def test_calls_to_the_master_succeed_during_a_dns_outage(
     master: ScriptedMaster,
     schedulers: Schedulers,
     posted: Posted,
@@ -167,7 +167,7 @@ def test_an_error_response_is_reported_in_one_line_and_not_retried(
     assert master.types() == ["SUBSCRIBE"]
 
 
-def test_a_master_with_https_is_recognised(
+def test_plain_http_to_an_https_master_fails_and_suggests_the_https_url(
     tmp_path: Path, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Such a master closes plain HTTP connections.  The reason names the flag to change."""
@@ -179,7 +179,7 @@ def test_a_master_with_https_is_recognised(
             reader.read(STATE_PATHS, StateParser("any"))
 
 
-def test_an_untrusted_certificate_names_the_flag(
+def test_the_error_for_an_untrusted_master_certificate_suggests_mesos_ca_file(
     tmp_path: Path, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     with tls_front(master.address, tmp_path) as front:
@@ -341,7 +341,7 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
         assert master.requests[-1].headers["authorization"] == expected
 
 
-def test_a_refused_new_principal_falls_back_to_no_principal(
+def test_the_scheduler_subscribes_without_a_principal_if_the_master_refuses_to_add_one(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
     """Later calls omit the credentials too.  Otherwise the cluster would have no scheduler."""
@@ -380,7 +380,7 @@ def test_a_refused_principal_change_disconnects_with_an_explanation(
     posted.nothing_more()
 
 
-def test_an_error_instead_of_subscribed_posts_only_framework_refused(
+def test_an_error_event_in_reply_to_subscribe_is_reported_once_as_a_rejection(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:
 
@@ -450,7 +450,9 @@ def test_subscribing_fails_if_no_leading_master_is_known(posted: Posted) -> None
     scheduler.close()
 
 
-def test_an_exception_in_the_detector_ends_only_the_current_attempt(posted: Posted) -> None:
+def test_an_exception_in_master_detection_fails_the_subscribe_but_not_the_adapter(
+    posted: Posted,
+) -> None:
 
     class Broken:
         def leading(self) -> str | None:

@@ -164,7 +164,7 @@ def test_the_end_of_a_response_arrives_although_the_member_has_closed(network, t
         assert received.startswith(response)
 
 
-def test_clients_are_spread_and_only_those_of_a_dropped_member_are_closed(network):
+def test_dropping_a_member_from_the_proxy_disconnects_only_that_members_clients(network):
     network.start()
     members = [network.member() for _ in range(3)]
     network.route(*members)
@@ -185,7 +185,7 @@ def test_a_member_that_refuses_or_has_the_wrong_certificate_is_skipped(network):
         assert good.url.endswith(f":{network.connect()[1].getsockname()[1]}")
 
 
-def test_a_client_waits_for_a_member_but_an_abandoned_request_is_never_sent(network):
+def test_a_request_waiting_for_a_member_is_forwarded_only_if_its_client_is_still_there(network):
     network.start()
     member = network.member()
     network.client().close()
@@ -247,7 +247,7 @@ def test_the_tls_of_a_client_passes_through(network, proxy_has_certificate):
 
 
 @pytest.mark.parametrize("tls", [False, True])
-def test_a_drain_moves_http1_clients_between_requests_and_keeps_them_connected(network, tls):
+def test_draining_a_member_moves_its_http1_clients_without_disconnecting_them(network, tls):
     network.start(tls=tls)
     old, new = network.member(tls=tls), network.member(tls=tls)
     network.route(old)
@@ -265,7 +265,7 @@ def test_a_drain_moves_http1_clients_between_requests_and_keeps_them_connected(n
 
 
 @pytest.mark.parametrize("tls", [False, True])
-def test_a_drain_sends_goaway_and_streams_continue_until_the_member_fails(network, tls):
+def test_draining_a_member_sends_http2_goaway_and_keeps_open_streams_working(network, tls):
     network.start(tls=tls)
     old, new = network.member(tls=tls), network.member(tls=tls)
     network.route(old)
@@ -279,7 +279,7 @@ def test_a_drain_sends_goaway_and_streams_continue_until_the_member_fails(networ
     assert is_closed(client)
 
 
-def test_a_drain_loses_nothing_that_a_slow_client_has_yet_to_read(network):
+def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(network):
     network.start()
     old = network.member()
     network.route(old)
@@ -298,7 +298,7 @@ def test_a_drain_loses_nothing_that_a_slow_client_has_yet_to_read(network):
     assert (before + after).startswith(frame * sent)
 
 
-def test_a_client_with_its_own_tls_stays_on_a_member_that_is_defragmented(network):
+def test_a_tls_passthrough_client_stays_connected_to_a_member_that_is_being_drained(network):
     network.start()
     old = network.member(tls=True)
     network.route(old)

@@ -46,7 +46,7 @@ def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path)
             assert here.sound(damaged.source, damaged.name).name == named.name
 
 
-def test_malformed_credentials_are_reported_when_the_source_is_checked(tmp_path: Path) -> None:
+def test_checking_a_backup_url_reports_malformed_s3_credentials(tmp_path: Path) -> None:
     """The URL may arrive through the admin interface, long after startup."""
 
     def elsewhere(folder: str) -> Target:

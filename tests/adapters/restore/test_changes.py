@@ -137,7 +137,9 @@ def test_a_snapshots_newest_writes_are_kept_unless_the_change_log_contradicts_th
     assert logged_keys(made) == set(range(LAST + 1, ends + 1))
 
 
-def test_changes_missing_from_memory_are_read_from_the_target(snapshot, tmp_path) -> None:
+def test_change_log_entries_that_are_not_in_memory_are_read_from_the_backup_storage(
+    snapshot, tmp_path
+) -> None:
     opener = stored(tmp_path / "target", segment(30, 50), segment(50, 70))
     with scheduler(opener, segment(65, 90)) as here:
         found = here.asks(FindChanges(cluster_id=ID, after=LAST)).found
@@ -149,7 +151,9 @@ def test_changes_missing_from_memory_are_read_from_the_target(snapshot, tmp_path
         assert here.asks(FindStoredChanges(cluster_id="other", after=LAST)).found.end == LAST
 
 
-def test_a_damaged_segment_ends_the_log_and_is_named(snapshot, tmp_path) -> None:
+def test_the_change_log_can_be_replayed_only_up_to_its_first_damaged_file(
+    snapshot, tmp_path
+) -> None:
     opener = stored(tmp_path / "target", segment(30, 50), segment(50, 70), segment(70, 80))
     [file] = (tmp_path / "target").rglob("50-70-*")
     file.write_bytes(file.read_bytes()[:-1])
@@ -163,7 +167,7 @@ def test_a_damaged_segment_ends_the_log_and_is_named(snapshot, tmp_path) -> None
         assert logged_keys(here.extends(snapshot, 50, tmp_path)) == set(range(LAST + 1, 51))
 
 
-def test_a_stream_is_refused_if_it_is_cut_changed_or_of_another_cluster() -> None:
+def test_a_change_log_stream_is_rejected_if_truncated_corrupt_or_from_another_cluster() -> None:
     revisions = segment(1, 30, size=100_000).revisions
     sent = b"".join(encode_stream("c1", revisions))
     blocks = (sent[at : at + 7001] for at in range(0, len(sent), 7001))

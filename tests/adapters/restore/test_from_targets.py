@@ -66,7 +66,9 @@ def test_a_transient_read_failure_does_not_mark_the_backup_damaged(
     assert here.sound().name == made.name
 
 
-def test_a_large_backup_has_more_time_to_be_read_back(server: FileServer, here: Scheduler) -> None:
+def test_the_timeout_for_verifying_a_backup_grows_with_its_size(
+    server: FileServer, here: Scheduler
+) -> None:
     """Its upload had more time too.  Otherwise it could not be restored from a slow target."""
     made = backups_at(server).add(CONTENT)
     event = here.asks(CheckBackup(source=Source(), origin="", refused=(), seconds=0.0))
@@ -74,7 +76,7 @@ def test_a_large_backup_has_more_time_to_be_read_back(server: FileServer, here: 
     assert event.point.name == made.name
 
 
-def test_the_check_reports_that_no_matching_backup_exists(
+def test_the_check_before_a_restore_reports_that_no_matching_backup_exists(
     server: FileServer, here: Scheduler
 ) -> None:
     """There may be none at all, none of that name, or none of this framework."""
@@ -138,7 +140,7 @@ def test_a_download_url_is_invalid_once_expired_or_replaced(
 
 
 @pytest.mark.usefixtures("quick_retries")
-def test_a_download_url_is_invalid_after_a_complete_fetch_or_unpublishing(
+def test_a_backups_download_url_returns_404_once_it_is_fully_downloaded_or_revoked(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
     """An interrupted download may be retried."""

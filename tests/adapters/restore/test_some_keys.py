@@ -115,7 +115,7 @@ def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
     assert found == {b"/dead": 0, b"/living": int(lease, 16)}
 
 
-def test_keeps_keys_that_have_a_lease_now(keys, cluster):
+def test_restoring_a_prefix_skips_keys_that_currently_have_a_lease(keys, cluster):
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     for key in ("/lock", "/owner"):
@@ -127,7 +127,7 @@ def test_keeps_keys_that_have_a_lease_now(keys, cluster):
     assert outcome.skipped.first == [b"/lock", b"/owner"]
 
 
-def test_keeps_keys_that_gain_a_lease_before_the_write(keys, cluster):
+def test_a_key_that_gains_a_lease_during_the_restore_is_left_unchanged(keys, cluster):
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     write(keys, {"/changed": "held", "/newer": "held"})
@@ -142,7 +142,7 @@ def test_keeps_keys_that_gain_a_lease_before_the_write(keys, cluster):
         assert texts_below(keys)[key] == "held"
 
 
-def test_a_lost_response_does_not_change_the_outcome(keys, monkeypatch):
+def test_restoring_keys_succeeds_even_if_a_transactions_response_is_lost(keys, monkeypatch):
     """The transaction is retried, and recognizes its own writes."""
     lost = []
 
@@ -216,7 +216,9 @@ def test_responses_stay_near_the_page_size(keys, cluster):
     assert max(sizes) < 1.5 * paging.PAGE_BYTES  # base64 adds a third
 
 
-def test_the_first_page_after_a_failover_has_a_single_key(keys, cluster):
+def test_reading_keys_resumes_with_a_one_key_page_after_failing_over_to_another_member(
+    keys, cluster
+):
     """A large page may be what killed the previous member."""
     texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
     write(keys, texts)

@@ -90,13 +90,15 @@ def test_nothing_is_deleted_if_the_limit_is_not_enforced(agent, sandbox, flags):
     assert left(sandbox) == [*KEPT]
 
 
-def test_only_snapshots_are_deleted_if_enforcement_is_unknown(agent, sandbox):
+def test_only_snapshots_are_deleted_if_it_is_unknown_whether_mesos_enforces_disk_limits(
+    agent, sandbox
+):
     """Nothing is refused because of a limit that may not apply."""
     ContainerDisk(Posted(), sandbox).require_space(2 * MIB, room(3))
     assert left(sandbox) == [KEPT[2]]
 
 
-def test_with_a_volume_only_the_volumes_usage_counts(agent, tmp_path):
+def test_sandbox_files_do_not_count_against_the_size_of_a_persistent_volume(agent, tmp_path):
     """A reseed writes nothing to the sandbox in that case."""
     agent.flags = ENFORCED
     (tmp_path / "volume").mkdir()

@@ -112,7 +112,7 @@ def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
             prepare(evolve(PREPARE, ports=(port,)), tmp_path)
 
 
-def test_a_member_behind_a_nat_listens_where_its_agent_does(
+def test_a_member_behind_a_nat_listens_on_its_agents_local_address(
     posted: Posted, process: EtcdProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An agent with --advertise_ip is offered under an address that its machine does not have."""
@@ -137,7 +137,7 @@ def test_a_member_behind_a_nat_listens_where_its_agent_does(
     assert gateway.list_members().members[0].client_urls == (spec.advertised_url,)
 
 
-def test_a_container_without_the_agents_address_is_refused(
+def test_etcd_is_not_started_in_a_container_that_lacks_the_agents_ip_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Such a container has its own network."""
@@ -273,7 +273,7 @@ def test_the_child_dies_when_the_executor_is_killed(tmp_path: Path) -> None:
     until(lambda: process_exited(pid), "the child is gone")
 
 
-def test_a_long_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_path: Path) -> None:
+def test_etcds_output_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     with open(path, "ab", buffering=0) as writer:
         writer.write(b"a" * 100)
@@ -284,7 +284,7 @@ def test_a_long_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_path: Pa
     assert read_log_tail(path, 100) == "b"
 
 
-def test_a_log_is_truncated_even_if_there_is_no_space_to_copy_it(tmp_path: Path) -> None:
+def test_etcds_output_log_is_truncated_even_if_there_is_no_space_to_copy_it(tmp_path: Path) -> None:
     """Only a short tail is kept, so that a partial copy does not use up the remaining space."""
     path = tmp_path / "etcd.log"
     path.write_bytes(b"a" * 2_000_000 + b"the end")
@@ -356,7 +356,7 @@ def test_a_disk_counts_as_full_if_it_has_no_room_for_another_wal_file(tmp_path: 
         assert is_full(disk)
 
 
-def test_a_damaged_record_or_a_missing_folder_raises_an_error(tmp_path: Path) -> None:
+def test_a_corrupt_executor_state_file_or_a_missing_sandbox_raises_an_error(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text("{")
     with pytest.raises(RecordUnreadable):
         SandboxRecord(tmp_path).load()

@@ -48,7 +48,7 @@ LOGS = {
 
 
 @pytest.mark.parametrize("name", LOGS)
-def test_the_last_entrys_term_and_index_are_found(name, tmp_path):
+def test_reading_the_wal_returns_the_term_and_index_of_its_last_entry(name, tmp_path):
     files, last = LOGS[name]
     write_log(tmp_path, *files)
     end = wal.read_log_end(tmp_path)
@@ -56,7 +56,7 @@ def test_the_last_entrys_term_and_index_are_found(name, tmp_path):
 
 
 @pytest.mark.parametrize("following", [0, 2000], ids=["the end", "one sector"])
-def test_the_log_ends_before_a_record_torn_by_a_power_cut(following, tmp_path):
+def test_reading_the_wal_stops_before_a_record_torn_by_a_power_cut(following, tmp_path):
     """Later records do not count, even if they reached the disk."""
     for size in range(300, 500, 4):
         data = tmp_path / str(size)

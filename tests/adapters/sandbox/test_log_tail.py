@@ -78,7 +78,7 @@ def writing(key):
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_uncommitted_wal_entries_are_applied_past_a_member_change_up_to_a_torn_record(
+def test_a_snapshot_of_a_data_directory_includes_its_intact_uncommitted_wal_entries(
     version, change, tmp_path
 ):
     with etcd_cluster(version, 2, tmp_path, *OPTIONS) as cluster:
@@ -94,7 +94,9 @@ def test_uncommitted_wal_entries_are_applied_past_a_member_change_up_to_a_torn_r
         assert keys_of_copy(leader) == ["committed", "tail"]
 
 
-def test_overwritten_entries_are_not_applied(version, tmp_path):
+def test_a_snapshot_of_a_data_directory_omits_wal_entries_overwritten_by_a_new_leader(
+    version, tmp_path
+):
     with etcd_cluster(version, 3, tmp_path, *OPTIONS) as cluster:
         leader, others, _ = isolated_leader(cluster)
         append(leader, writing("overwritten"))
@@ -113,7 +115,7 @@ def test_overwritten_entries_are_not_applied(version, tmp_path):
         assert keys_of_copy(leader) == ["committed", "new"]
 
 
-def test_a_multi_file_log_is_fully_applied_on_a_voter_and_a_learner(version, tmp_path):
+def test_a_snapshot_of_a_data_directory_has_every_write_of_a_multi_file_wal(version, tmp_path):
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=50") as cluster:
         [voter] = cluster.members
         learner = cluster.add_learner()

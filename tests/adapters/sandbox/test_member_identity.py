@@ -91,7 +91,7 @@ def test_a_certificate_is_installed_without_memfd_create(tmp_path, monkeypatch) 
 
 
 @pytest.mark.parametrize("clock", [-HOUR, 0.0, HOUR])
-def test_clocks_may_be_an_hour_apart(member, clock) -> None:
+def test_a_new_certificate_is_accepted_despite_an_hour_of_clock_skew(member, clock) -> None:
     """A certificate's validity starts before the time of signing."""
     said = member.install(authority(member.folder, "a"), clock=clock, lifetime=2 * HOUR)
     assert isinstance(said, CommandDone)
@@ -203,7 +203,7 @@ def test_the_chain_expires_with_its_earliest_ca_certificate(
     assert member.expiry().trusted_until == LATE
 
 
-def test_superseded_and_unrelated_ca_certificates_do_not_count(member) -> None:
+def test_the_chains_expiry_date_ignores_superseded_and_unrelated_ca_certificates(member) -> None:
     """Another CA may even have the same name."""
     root = Ca("root")
     ca = Ca("intermediate", root)

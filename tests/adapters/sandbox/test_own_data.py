@@ -207,7 +207,7 @@ def test_data_with_another_member_id_is_not_used(tmp_path: Path, task_of: Tasks)
     )
 
 
-def test_a_member_finds_its_data_after_an_interrupted_reseed_has_moved_it_aside(
+def test_a_member_finds_its_data_directory_after_an_interrupted_reseed_renamed_it(
     task_of: Tasks, spec: MemberSpec
 ) -> None:
     """A power cut during a reseed leaves another cluster's data in the data directory."""
@@ -260,7 +260,7 @@ def test_a_member_on_a_volume_gets_its_original_data_back_after_an_abandoned_res
     assert [path.name for path in (volume / "aside").iterdir()] == ["failed-2"]
 
 
-def test_the_sandbox_of_a_task_that_never_reported_its_path_is_found(
+def test_a_new_task_finds_the_previous_tasks_data_without_knowing_its_container_id(
     tmp_path: Path, task_of: Tasks, spec: MemberSpec
 ) -> None:
     """Mesos keeps all sandboxes of an agent in one tree, and a link to the last run of each."""
@@ -285,7 +285,7 @@ def test_missing_data_is_reported_as_missing(tmp_path: Path, task_of: Tasks) -> 
     assert str(tmp_path / "collected") in task.posted.next(ev.DataMissing).reason
 
 
-def test_data_with_a_damaged_log_is_inaccessible_not_missing(
+def test_data_with_a_damaged_wal_is_reported_as_inaccessible_not_missing(
     tmp_path: Path, task_of: Tasks
 ) -> None:
     """etcd cannot start from it, but an operator may still rescue the database."""

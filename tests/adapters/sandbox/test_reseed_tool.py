@@ -78,7 +78,7 @@ def fetching(
         assert not thread.is_alive()
 
 
-def test_a_prefetched_tool_needs_no_server(tmp_path: Path) -> None:
+def test_a_prefetched_etcdutl_is_used_while_the_artifact_server_is_down(tmp_path: Path) -> None:
     port = free_port()
     with serving(port):
         prefetch_tool(tool(port), tmp_path, threading.Event())
@@ -86,7 +86,7 @@ def test_a_prefetched_tool_needs_no_server(tmp_path: Path) -> None:
     assert in_sandbox(tmp_path, tool(port)) == tmp_path / "etcdutl"
 
 
-def test_the_tool_is_fetched_if_the_prefetched_one_differs(tmp_path: Path) -> None:
+def test_etcdutl_is_downloaded_again_if_the_prefetched_file_differs(tmp_path: Path) -> None:
     """The prefetched file, perhaps of another version, is left unchanged."""
     (tmp_path / "etcdutl").write_bytes(b"older")
     port = free_port()
@@ -109,7 +109,7 @@ def test_an_interrupted_download_is_retried_until_it_is_complete(tmp_path: Path)
     assert path.stat().st_mode & 0o777 == 0o700
 
 
-def test_waiting_for_the_server_ends_when_it_is_cancelled(tmp_path: Path) -> None:
+def test_downloading_etcdutl_from_an_unreachable_server_can_be_cancelled(tmp_path: Path) -> None:
     cancelled = threading.Event()
     with fetching(tmp_path, tool(free_port()), cancelled) as came:
         cancelled.set()

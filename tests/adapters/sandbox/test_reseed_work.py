@@ -202,7 +202,7 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     assert (tmp_path / "aside/failed-2/member").is_dir()
 
 
-def test_a_snapshot_has_what_etcd_has_not_yet_written_to_its_file(
+def test_a_snapshot_includes_leases_that_etcd_has_not_yet_flushed_to_its_database(
     version: str, work: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     """A lease has no revision that shows its absence.  Without the file, etcd sends its data."""
@@ -234,7 +234,7 @@ def test_a_snapshot_from_a_copy_of_the_data_directory_has_every_acknowledged_wri
     assert (tmp_path / saved.path).stat().st_size == saved.size
 
 
-def test_a_temporary_etcd_on_copied_data_gets_more_time_if_the_database_is_larger(
+def test_the_timeout_for_snapshotting_a_stopped_member_grows_with_its_database_size(
     survivor: EtcdProcess, work: Reseed, posted: Posted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two minutes are not enough on every disk."""
@@ -255,7 +255,7 @@ wait $pid || exit 0
 """
 
 
-def test_a_temporary_etcd_on_copied_data_listens_only_on_the_tasks_ports(
+def test_snapshotting_a_stopped_member_uses_only_the_ports_of_its_mesos_task(
     version: str, survivor: EtcdProcess, posted: Posted, tmp_path: Path
 ) -> None:
     """An agent may kill a container that uses other ports.
@@ -477,7 +477,7 @@ def test_copied_data_is_deleted_if_the_temporary_etcd_cannot_start(
     assert not (tmp_path / COPY.copy_directory).exists()
 
 
-def test_a_missing_empty_or_invalid_log_is_unreadable(tmp_path: Path) -> None:
+def test_reading_a_missing_empty_or_invalid_wal_raises_an_error(tmp_path: Path) -> None:
     with pytest.raises(UnreadableLog, match="there is no write-ahead log"):
         read_log_end(tmp_path)
     wal = tmp_path / "member/wal"

@@ -37,7 +37,7 @@ def ended(folder):
 
 
 @pytest.mark.parametrize("framework", ["fw-1", "waiting"])
-def test_an_uninstall_marks_only_its_own_frameworks_cluster_as_deliberately_removed(
+def test_uninstalling_a_framework_marks_only_its_own_cluster_as_deliberately_removed(
     tmp_path, framework
 ):
     opened(tmp_path, backups=BACKUPS).save(RECORD)
@@ -52,7 +52,7 @@ def test_an_uninstall_marks_only_its_own_frameworks_cluster_as_deliberately_remo
 @pytest.mark.parametrize(
     ("mode", "damaged"), [(RunMode.RUN, False), (RunMode.FORGET, True), (RunMode.REBUILD, True)]
 )
-def test_forgetting_a_cluster_marks_it_as_removed_but_rebuilding_its_record_does_not(
+def test_discarding_scheduler_state_marks_the_cluster_as_removed_except_in_rebuild_mode(
     tmp_path, mode, damaged
 ):
     opened(tmp_path, backups=BACKUPS).save(RECORD)

@@ -96,7 +96,7 @@ def nobody(tmp_path: Path) -> Iterator[None]:
         path.chmod(stat.S_IMODE(mode))
 
 
-def test_the_record_file_has_the_documented_path_mode_and_format(
+def test_the_state_file_has_the_documented_path_mode_and_format(
     store: FileStore, tmp_path: Path
 ) -> None:
     """DIR/<framework>/record.json, readable by its owner only, one JSON object."""
@@ -110,7 +110,7 @@ def test_the_record_file_has_the_documented_path_mode_and_format(
     assert sorted(p.name for p in folder.iterdir()) == ["record.json", "record.lock"]
 
 
-def test_the_record_is_private_despite_the_umask_and_existing_files(tmp_path: Path) -> None:
+def test_the_state_file_is_private_despite_the_umask_and_existing_files(tmp_path: Path) -> None:
     folder = tmp_path / "etcd-test"
     folder.mkdir(mode=0o755)
     (folder / "record.json.new").write_text("left by a crash")
@@ -123,7 +123,7 @@ def test_the_record_is_private_despite_the_umask_and_existing_files(tmp_path: Pa
     assert stat.S_IMODE((folder / "record.json").stat().st_mode) == 0o600
 
 
-def test_two_frameworks_share_a_path(tmp_path: Path) -> None:
+def test_two_frameworks_in_one_folder_have_separate_state_files_and_locks(tmp_path: Path) -> None:
     """Each framework name has its own record and its own lock."""
     one, two = FileStore(tmp_path, "etcd-one"), FileStore(tmp_path, "etcd-two")
     one.hold()
@@ -134,7 +134,7 @@ def test_two_frameworks_share_a_path(tmp_path: Path) -> None:
     two.close()
 
 
-def test_a_second_scheduler_is_refused_and_told_who_holds_it(tmp_path: Path) -> None:
+def test_a_second_scheduler_is_refused_with_the_pid_of_the_lock_holder(tmp_path: Path) -> None:
     """One line with the holder's process id; kill -9 of the holder frees the lock at once."""
     with program(HOLDER, tmp_path) as holder:
         second = FileStore(tmp_path, "etcd-test")
@@ -164,7 +164,9 @@ def test_a_child_process_does_not_inherit_the_lock(tmp_path: Path) -> None:
         child.wait()
 
 
-def test_a_kill_during_saves_leaves_a_complete_record(store: FileStore, tmp_path: Path) -> None:
+def test_killing_a_process_while_it_saves_leaves_a_complete_state_file(
+    store: FileStore, tmp_path: Path
+) -> None:
     """The record is never older than one that was read before the kill."""
     sequence = 0
     for _ in range(15):
@@ -184,7 +186,9 @@ def sequence_in(store: FileStore) -> int:
     return record.sequence
 
 
-def test_a_write_that_fails_midway_leaves_the_old_record(store: FileStore, tmp_path: Path) -> None:
+def test_a_write_that_fails_midway_leaves_the_old_state_file_intact(
+    store: FileStore, tmp_path: Path
+) -> None:
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100, before[1]))
     try:
@@ -248,7 +252,7 @@ def test_a_vanished_folder_makes_the_store_unavailable_not_empty(
         store.save(NEXT)
 
 
-def test_saving_over_a_manually_restored_record_is_a_conflict(
+def test_saving_fails_with_a_conflict_if_the_state_file_was_replaced_by_hand(
     store: FileStore, tmp_path: Path
 ) -> None:
     """An operator's copy of an older record is noticed, whatever version it carries."""

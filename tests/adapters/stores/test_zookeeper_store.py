@@ -120,7 +120,7 @@ def test_the_znodes_have_the_documented_paths_and_contents(one: Scheduler, path:
     assert read(one.session, f"{path}/etcd-test/framework_id") == b"fw-2"
 
 
-def test_a_first_save_overwrites_a_leftover_framework_id(one: Scheduler, path: str) -> None:
+def test_the_first_save_overwrites_a_stale_framework_id_znode(one: Scheduler, path: str) -> None:
     """An operator may delete the record and leave framework_id behind."""
     one.store.load()
     one.store.save(evolve(RECORD, framework_id="fw-1"))
@@ -293,7 +293,7 @@ def test_a_writer_that_hangs_does_not_block_a_delete(
     assert one.store.load() is None
 
 
-def test_a_lost_response_leaves_no_temporary_child_znode_after_the_next_save(
+def test_no_temporary_znode_remains_after_a_timed_out_save_and_a_successful_one(
     one: Scheduler, path: str
 ) -> None:
     one.store.load()
@@ -308,7 +308,9 @@ def test_a_lost_response_leaves_no_temporary_child_znode_after_the_next_save(
     assert children(one.session, f"{path}/etcd-test/record") == []
 
 
-def test_a_record_whose_acl_forbids_children_is_saved(one: Scheduler, path: str) -> None:
+def test_saving_succeeds_even_if_the_znodes_acl_forbids_creating_children(
+    one: Scheduler, path: str
+) -> None:
     one.store.load()
     one.store.save(RECORD)
     acl = [make_acl("world", "anyone", read=True, write=True)]
@@ -381,7 +383,9 @@ def test_the_record_and_the_session_survive_a_server_restart(tmp_path: Path, pat
             scheduler.close()
 
 
-def test_no_confirmed_write_is_lost_with_the_leading_server(tmp_path: Path, path: str) -> None:
+def test_no_confirmed_save_is_lost_when_the_zookeeper_leader_is_killed(
+    tmp_path: Path, path: str
+) -> None:
     """Saves during the failover may be unknown or refused, but they never conflict."""
     with real_zookeeper.zookeeper(3, tmp_path / "zk") as servers:
         url = ZooKeeperUrl.parse(servers.url(path))

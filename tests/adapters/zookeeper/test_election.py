@@ -199,7 +199,9 @@ def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(stand
     assert one.next() == seen("two")
 
 
-def test_a_leader_uses_the_granted_timeout_if_it_is_shorter_than_requested(tmp_path: Path) -> None:
+def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeout(
+    tmp_path: Path,
+) -> None:
     """The leader must step down before its successor is elected."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=150) as servers:
         stand = Stand(servers)
@@ -218,7 +220,9 @@ def test_a_leader_uses_the_granted_timeout_if_it_is_shorter_than_requested(tmp_p
             stand.close()
 
 
-def test_a_leader_uses_the_requested_timeout_if_more_was_granted(tmp_path: Path) -> None:
+def test_a_scheduler_keeps_its_own_session_timeout_if_zookeeper_grants_a_longer_one(
+    tmp_path: Path,
+) -> None:
     """That is safe: the standbys only wait a little longer."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=1500) as servers:
         stand = Stand(servers)
@@ -235,7 +239,9 @@ def test_a_leader_uses_the_requested_timeout_if_more_was_granted(tmp_path: Path)
             stand.close()
 
 
-def test_a_short_interruption_only_suspends_the_leadership(stand: Stand) -> None:
+def test_the_leading_scheduler_resumes_after_a_brief_disconnect_from_zookeeper(
+    stand: Stand,
+) -> None:
     one = stand.scheduler("one", LONG)
     one.next()
     two = stand.scheduler("two", LONG)

@@ -48,7 +48,9 @@ def user(place):
     session.close()
 
 
-def test_an_authenticated_leader_makes_existing_znodes_read_only_for_others(place, user) -> None:
+def test_an_elected_scheduler_with_credentials_makes_its_znodes_read_only_for_others(
+    place, user
+) -> None:
     url, folder, anybody, store = place
     said: queue.Queue = queue.Queue()
     guard = RecordGuard(user, folder, said.put)
@@ -80,7 +82,9 @@ def refused(session, znode) -> bool:
     return False
 
 
-def test_a_znode_that_cannot_be_restricted_is_reported_until_it_is_gone(place, user) -> None:
+def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_deleted(
+    place, user
+) -> None:
     _, folder, anybody, _ = place
     without_admin = [ACL(Permissions.ALL & ~Permissions.ADMIN, ANYONE_ID_UNSAFE)]
     record = f"{folder}/record"

@@ -124,7 +124,7 @@ def test_the_last_known_leading_master_is_kept_while_zookeeper_is_unreachable(
     until(lambda: masters.detector.leading() == "127.0.0.1:5060")
 
 
-def test_a_detector_without_zookeeper_says_so() -> None:
+def test_the_master_detector_reports_that_zookeeper_is_unreachable() -> None:
     with real_zookeeper.line(real_zookeeper.shared(1)) as line:
         line.cut()
         url = ZooKeeperUrl.parse(line.url("/mesos"))
@@ -148,7 +148,7 @@ def test_the_host_name_is_used_if_there_is_no_ip_address() -> None:
     assert parse_master_info(b'{"address": {"hostname": "h", "port": 5050}}') == "h:5050"
 
 
-def test_masters_with_https_are_asked_by_name() -> None:
+def test_an_https_master_is_addressed_by_host_name_instead_of_ip() -> None:
     """Certificates are issued for host names."""
     said = b'{"address": {"hostname": "h", "ip": "10.0.0.1", "port": 5050}}'
     assert (parse_master_info(said), parse_master_info(said, secure=True)) == (

@@ -110,7 +110,7 @@ def test_a_silent_server_is_abandoned_before_the_session_times_out() -> None:
             session.close()
 
 
-def test_the_next_server_is_found_while_name_servers_are_silent(monkeypatch) -> None:
+def test_the_session_survives_a_reconnect_during_a_dns_outage(monkeypatch) -> None:
     """Otherwise a restart of one server would cost the session, and a scheduler its leadership."""
     with (
         name_servers(monkeypatch, zk1=["127.0.0.1"]) as servers,
@@ -131,7 +131,7 @@ def test_the_next_server_is_found_while_name_servers_are_silent(monkeypatch) -> 
             session.close()
 
 
-def test_servers_that_were_wiped_are_connected_to_again(tmp_path) -> None:
+def test_the_client_reconnects_to_a_zookeeper_server_whose_data_was_wiped(tmp_path) -> None:
     """A server refuses a client that has seen a later zxid, so the client must reset its own."""
     with real_zookeeper.zookeeper(1, tmp_path) as servers:
         [server] = servers.servers
