@@ -71,7 +71,7 @@ def test_a_correct_history_has_no_violations():
         "out of order",
     ],
 )
-def test_each_planted_inconsistency_is_reported(broken, said):
+def test_checker_reports_each_deliberate_inconsistency_in_a_client_history(broken, said):
     assert said in found(**broken)
 
 
@@ -80,7 +80,7 @@ def test_each_planted_inconsistency_is_reported(broken, said):
     [(LOG[2:], True), (LOG[3:], False), ([LOG[0], *LOG[3:]], False)],
     ids=["honest", "lost key", "older value"],
 )
-def test_a_compaction_hides_no_lost_write(left, sound):
+def test_checker_detects_a_lost_write_even_after_etcd_compacted_its_history(left, sound):
     excerpts = [Excerpt("etcd-1", 0, 6, LOG[:5]), Excerpt("etcd-2", 5, 7, left)]
     history = History(1, {"etcd-2": join_excerpts(excerpts)}, excerpts=excerpts)
     assert any(violations([history], WRITES, [(1, LOG)], FaultLog(100))) is not sound
@@ -101,7 +101,7 @@ READ_LATER = Answer(False, "k0", "6", 20.0, 20.1, 1, 9)
     ],
     ids=["in time", "early", "never"],
 )
-def test_a_lease_that_expires_early_or_never_is_a_violation(log, kept, said):
+def test_checker_rejects_a_lease_that_expires_early_or_never(log, kept, said):
     answers = (*WRITES, READ_LATER)
     told = found(([*LOG, *log],), answers, leases=[Lease(1, "leased-1", 5, kept)])
     assert (said in told) if said else told == ""
@@ -159,7 +159,7 @@ ACCEPTED = {
 
 
 @pytest.mark.parametrize("case", ACCEPTED)
-def test_accepts_a_loss_that_the_faults_justify(case):
+def test_checker_accepts_data_loss_that_the_injected_faults_justify(case):
     assert replaced(**ACCEPTED[case]) == ""
 
 
@@ -217,7 +217,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_an_unjustified_or_inconsistent_new_cluster_is_a_violation(case):
+def test_checker_rejects_a_needless_or_inconsistent_replacement_of_the_cluster(case):
     history, said = REFUSED[case]
     assert said in replaced(**history)
 

@@ -43,11 +43,11 @@ def test_reporting_the_wrong_member_as_corrupt_is_a_violation(tmp_path: Path) ->
     ]
 
 
-def test_a_run_that_never_compared_the_members_data_is_a_violation(tmp_path: Path) -> None:
+def test_chaos_run_fails_if_the_members_data_was_never_compared(tmp_path: Path) -> None:
     assert list(Corruption().violations([], tmp_path)) == ["the members' data was never compared"]
 
 
-def test_a_corrupt_backup_is_a_violation_once_it_has_a_manifest(tmp_path: Path) -> None:
+def test_checker_rejects_a_corrupt_backup_that_was_marked_complete(tmp_path: Path) -> None:
     snapshot, corruption = tmp_path / f"backup{SNAPSHOT_SUFFIX}", compared("etcd-1")
     snapshot.write_bytes(b"a" + right_value("etcd-1") + b"b")
     flip(snapshot, "etcd-1")

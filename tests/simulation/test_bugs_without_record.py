@@ -69,7 +69,7 @@ BUGS = (
 
 
 @pytest.mark.parametrize(("story", "name"), BUGS)
-def test_a_deliberate_bug_in_handling_a_lost_record_is_caught_by_the_expected_oracle(
+def test_oracles_catch_each_deliberate_bug_in_handling_lost_scheduler_state(
     story: Story, name: str
 ) -> None:
     bug = registered()[name]
@@ -80,14 +80,16 @@ def test_a_deliberate_bug_in_handling_a_lost_record_is_caught_by_the_expected_or
 
 
 @pytest.mark.parametrize("story", [story for story, _ in BUGS])
-def test_the_lost_record_scenarios_end_healthy_without_a_deliberate_bug(story: Story) -> None:
+def test_correct_code_ends_with_a_healthy_cluster_after_scheduler_state_is_lost(
+    story: Story,
+) -> None:
     world = serving()
     story(world)
     settle(world, 300.0)
     assert phase(world) == "healthy"
 
 
-def test_the_oracles_see_the_keys_of_a_cluster_whose_record_was_rebuilt() -> None:
+def test_oracles_see_all_written_etcd_keys_after_scheduler_state_is_rebuilt() -> None:
     world = serving()
     rebuild(world)
     assert world.observer.settled().keys >= world.ledger.acknowledged.keys()

@@ -24,11 +24,11 @@ def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
     assert world.ledger.checks["the_log_has_no_silent_hole"] == 1
 
 
-def test_a_reseed_takes_the_last_writes_from_the_log() -> None:
+def test_a_reseed_recovers_writes_that_the_survivor_lacks_from_the_change_log() -> None:
     assert saved_record(change_log_cases.the_survivor_lags()).reseeds[-1].recovered_revisions > 0
 
 
-def test_segments_are_deleted_with_their_backups() -> None:
+def test_old_change_log_files_are_deleted_when_their_backup_expires() -> None:
     slow = {"probe_interval": 120.0, "write_pause": 60.0, "change_log_interval": 240.0}
     world = change_log_cases.cluster_with_change_log(
         **slow, backup_interval=900.0, backup_keep=1, ping_timeout=15.0
@@ -41,7 +41,7 @@ def test_segments_are_deleted_with_their_backups() -> None:
     assert first not in world.storage.segments.files
 
 
-def test_the_target_has_every_write_within_the_interval() -> None:
+def test_every_write_reaches_backup_storage_within_the_change_log_interval() -> None:
     world = change_log_cases.cluster_with_change_log(probe_interval=0.5)
     for _ in range(4):
         newest = max(write.revision for write in world.ledger.acknowledged.values())
@@ -51,7 +51,7 @@ def test_the_target_has_every_write_within_the_interval() -> None:
         assert fetched.point.revision >= newest
 
 
-def test_a_volume_may_be_destroyed_if_the_stored_log_has_its_last_writes() -> None:
+def test_old_volumes_may_be_destroyed_once_the_change_log_has_their_last_writes() -> None:
     """Clients write after the undo backup of a restore.  A crash delays the destruction of the old
     volumes until the new cluster is in use."""
     world = change_log_cases.cluster_with_change_log(volume_size=1024.0, write_pause=0.3)

@@ -101,7 +101,7 @@ def made(error: StoreError | None = None) -> tuple[Clock, CoreHost[Log, str], Vo
 AB = (Say(word="a"), Say(word="b"))
 
 
-def test_no_command_is_released_before_its_save_is_confirmed() -> None:
+def test_simulated_process_sends_commands_only_after_its_state_is_saved() -> None:
     clock, host, voice, store = made()
     host.start(Heard(commands=AB, save="r"))
     host.post(Heard())
@@ -112,7 +112,7 @@ def test_no_command_is_released_before_its_save_is_confirmed() -> None:
     assert [t for _, t in host.model.seen] == [0.0, 1.0]
 
 
-def test_a_failed_save_is_reported_first_and_drops_the_steps_commands() -> None:
+def test_a_failed_state_save_fails_the_commands_that_waited_for_it_without_sending_them() -> None:
     clock, host, voice, _ = made(SaveConflict("somebody else"))
     host.start(Heard(commands=AB, save="r"))
     host.post(Heard())
@@ -153,7 +153,7 @@ def test_the_timer_fires_once_when_due_and_never_in_a_paused_process() -> None:
     )
 
 
-def test_loading_blocks_and_exit_closes_after_the_steps_other_commands() -> None:
+def test_simulated_process_finishes_the_other_commands_of_a_step_before_it_exits() -> None:
     clock, host, voice, store = made()
     ends: list[tuple[int, str]] = []
     host.on_exit = lambda status, reason: ends.append((status, reason))
@@ -185,7 +185,7 @@ ERASURES = {
 
 
 @pytest.mark.parametrize("case", ERASURES.values(), ids=ERASURES)
-def test_erasing_the_record_blocks_other_events_until_its_result_is_reported(
+def test_simulated_process_handles_no_other_event_while_it_erases_its_saved_state(
     case: tuple[Command, StoreError | None, type[Event]],
 ) -> None:
     command, error, told = case
@@ -198,14 +198,14 @@ def test_erasing_the_record_blocks_other_events_until_its_result_is_reported(
     assert host.model.seen == (("Heard", 0.0), (told.__name__, 1.0), ("Heard", 1.0))
 
 
-def test_deleting_the_record_fails_if_the_store_cannot_erase() -> None:
+def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> None:
     clock, host, _, _ = made()
     host.start(Heard(commands=(DeleteRecord(),)))
     clock.run_until(0.5)
     assert [name for name, _ in host.model.seen] == ["Heard", "CommandFailed"]
 
 
-def test_a_process_can_be_killed_before_a_save() -> None:
+def test_a_process_killed_before_saving_its_state_stores_and_sends_nothing() -> None:
     clock, host, voice, store = made()
     host.before_save = lambda: False
     host.start(Heard(commands=AB, save="r"))
@@ -213,7 +213,7 @@ def test_a_process_can_be_killed_before_a_save() -> None:
     assert (store.saved, voice.said, store.ended) == ([], [], "abandoned")
 
 
-def test_a_process_clock_may_be_ahead_of_the_worlds() -> None:
+def test_timer_fires_correctly_in_a_process_whose_clock_is_ahead_of_simulated_time() -> None:
     clock = Clock()
     host = CoreHost(clock, step, Log(), SlowStore(clock), offset=1234.1)
     host.start(Heard(wake_at=1234.1 + 0.3))

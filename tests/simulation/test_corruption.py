@@ -51,7 +51,9 @@ def test_the_damaged_member_is_replaced_and_its_data_is_kept(options: dict[str, 
 
 
 @pytest.mark.parametrize("frozen_for", [0.0, 40.0])
-def test_the_member_that_the_alarm_names_stays_if_another_is_damaged(frozen_for: float) -> None:
+def test_scheduler_replaces_the_corrupt_member_even_if_etcds_alarm_names_an_intact_one(
+    frozen_for: float,
+) -> None:
     world = scenarios.the_alarm_names_a_sound_member(frozen_for=frozen_for)
     settle(world, 300.0)
     assert kept(world) == [DAMAGED]
@@ -88,7 +90,7 @@ def test_a_corrupted_value_is_still_corrupt_after_etcd_restarts() -> None:
     assert with_wrong_values(world) == {DAMAGED}
 
 
-def test_no_member_is_added_until_the_operator_has_ended_a_disagreement() -> None:
+def test_no_member_is_added_while_the_two_remaining_members_have_different_data() -> None:
     world = scenarios.a_follower_dies_beside_a_damaged_leader()
     assert len(saved_record(world).members) == 2
     settle(world, 300.0)
@@ -101,7 +103,7 @@ def test_without_hash_comparisons_a_new_member_inherits_the_leaders_corruption()
 
 
 @pytest.mark.parametrize("removing", [True, False])
-def test_a_reseed_keeps_the_data_of_a_corrupt_member(removing: bool) -> None:
+def test_a_reseed_preserves_a_corrupt_members_data_but_does_not_use_it(removing: bool) -> None:
     """Quorum is lost after the member is marked, and before its removal is finished."""
     world = cluster_with_comparisons(None, cluster_size=5, agents=6, reseed_timeout=10.0)
     if not removing:
@@ -117,7 +119,7 @@ def test_a_reseed_keeps_the_data_of_a_corrupt_member(removing: bool) -> None:
     settle(world, 300.0)
 
 
-def test_no_intact_member_leaves_while_the_alarm_names_another() -> None:
+def test_shrinking_the_cluster_removes_the_member_that_etcds_corruption_alarm_names() -> None:
     """The cluster is to shrink before a comparison has confirmed the alarm."""
     world = cluster_with_comparisons(None, cluster_size=4)
     damage(etcd_of(world, DAMAGED))
@@ -141,7 +143,7 @@ def test_status_keeps_reporting_an_outage_when_quorum_is_lost_during_an_alarm() 
         assert not reported_writable(world)
 
 
-def test_the_scheduler_is_not_blamed_for_damage_after_a_move_out() -> None:
+def test_oracles_ignore_corruption_that_occurs_after_the_cluster_has_left_mesos() -> None:
     world = a_cluster_is_moved_out(compare_interval=20.0)
     run_until(world, lambda: phase(world) == "uninstalling")
     damage(world.observer.damage.voters()[0])

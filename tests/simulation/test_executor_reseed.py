@@ -83,7 +83,7 @@ def hold(one: Survivor, generation: int = 2) -> Hold:
 
 @pytest.mark.parametrize("live", [True, False])
 @pytest.mark.parametrize("seed", range(3))
-def test_a_survivor_starts_a_new_cluster_and_undoing_that_restores_its_data(
+def test_undoing_a_reseed_gives_the_surviving_member_its_original_data_back(
     seed: int, live: bool
 ) -> None:
     """The snapshot comes from the running etcd if `live` is true, and otherwise from a copy."""

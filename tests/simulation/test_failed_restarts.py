@@ -28,7 +28,9 @@ def ports_are_taken(count: int) -> World:
 
 
 @pytest.mark.parametrize(("count", "command"), [(2, "reseed"), (3, "restore")])
-def test_the_scheduler_waits_until_the_members_can_restart(count: int, command: str) -> None:
+def test_scheduler_waits_instead_of_reseeding_while_the_members_ports_are_in_use(
+    count: int, command: str
+) -> None:
     world = ports_are_taken(count)
     assert world.scheduler.model is not None
     status = why(world.scheduler.model, world.scheduler.now)
@@ -39,7 +41,9 @@ def test_the_scheduler_waits_until_the_members_can_restart(count: int, command: 
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_the_scheduler_stops_waiting_when_the_members_agents_are_lost(count: int) -> None:
+def test_scheduler_recreates_the_cluster_if_members_that_cannot_restart_lose_their_agents(
+    count: int,
+) -> None:
     world = ports_are_taken(count)
     for member in saved_record(world).members:
         if member.tasks[-1].ended:

@@ -69,7 +69,7 @@ def test_a_slow_leader_loses_the_leadership_and_is_later_replaced(cause: str) ->
     assert headline(world)["state"] == "healthy"
 
 
-def test_the_proxy_moves_its_client_off_a_starved_follower() -> None:
+def test_the_proxy_moves_its_client_off_a_cpu_starved_follower() -> None:
     world = stable_cluster(proxy=True)
     slow = world.proxy.connected_member()
     if slow is leader(world):
@@ -95,7 +95,9 @@ def test_slow_disks_on_all_members_are_reported_and_not_repaired(delay: float) -
 
 
 @pytest.mark.parametrize("kind", [MemberDistant, SchedulerStarved])
-def test_a_distant_leader_or_a_slow_scheduler_raises_no_alarm(kind: type[Fault]) -> None:
+def test_status_stays_healthy_with_a_high_latency_etcd_leader_or_a_slow_scheduler(
+    kind: type[Fault],
+) -> None:
     world = stable_cluster()
     first = leader(world)
     assert world.inject(kind(pick=world.etcd.processes.index(first), seconds=UNTIL_HEALED))

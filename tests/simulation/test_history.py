@@ -89,7 +89,9 @@ def day(tmp_path_factory: pytest.TempPathFactory) -> WorldWithHistory:
     return world
 
 
-def test_the_history_of_a_day_is_complete_after_three_failovers(day: WorldWithHistory) -> None:
+def test_event_history_stays_complete_across_three_scheduler_failovers(
+    day: WorldWithHistory,
+) -> None:
     """The fourth scheduler shows every phase, and the end of a request that the first accepted.
 
     The failovers do not count as outages.
@@ -110,7 +112,7 @@ def test_the_history_of_a_day_is_complete_after_three_failovers(day: WorldWithHi
 
 
 @needs_browser
-def test_the_timeline_shows_the_whole_day_without_gaps_or_outages(
+def test_web_ui_timeline_shows_no_gap_or_outage_for_scheduler_failovers(
     day: WorldWithHistory, tmp_path: Path
 ) -> None:
     model, now = day.shown

@@ -50,7 +50,7 @@ def test_an_oracle_receives_each_event_of_its_class_or_a_subclass_exactly_once(
     assert received == [Alarm(), FireAlarm()]
 
 
-def test_an_oracle_still_receives_events_after_the_schedulers_record_is_lost() -> None:
+def test_an_oracle_still_receives_events_after_scheduler_state_is_lost() -> None:
     received: list[Fact] = []
     oracle(Invariant.STRAYS, Alarm)(lambda _, fact: received.append(fact))
     world = World(Options())
@@ -111,12 +111,14 @@ async def async_generator(*_: Any) -> AsyncIterator[str]:
         ((Invariant.STRAYS,), async_generator, "is async"),
     ],
 )
-def test_an_oracle_that_cannot_run_is_rejected(arguments: Any, function: Any, message: str) -> None:
+def test_registering_an_invalid_oracle_raises_type_error(
+    arguments: Any, function: Any, message: str
+) -> None:
     with pytest.raises(TypeError, match=message):
         oracle(*arguments)(function)
 
 
-def test_inject_reports_a_skipped_fault() -> None:
+def test_injecting_a_fault_that_is_not_possible_yet_reports_it_as_skipped() -> None:
     trace: list[str] = []
     world = World(Options(), write=trace.append)
     fault = registered()["EtcdKilled"]()
@@ -128,7 +130,7 @@ def test_inject_reports_a_skipped_fault() -> None:
     assert world.faults_skipped == world.faults_injected == {"EtcdKilled": 1}
 
 
-def test_the_outcome_and_the_summary_show_what_was_not_tested() -> None:
+def test_simulation_report_lists_skipped_faults_and_oracles_that_never_ran() -> None:
     @oracle(Invariant.STRAYS, Alarm)
     def nothing_burns(_books: Any, _fact: Alarm) -> bool:
         return False

@@ -24,7 +24,7 @@ WORLDS = {
 
 @pytest.mark.parametrize("options", WORLDS.values(), ids=WORLDS)
 @pytest.mark.parametrize("story", [a_partition_heals, the_power_returns])
-def test_writes_that_the_new_cluster_lacks_are_kept_in_former_members_data(
+def test_writes_lost_in_a_reseed_are_preserved_in_the_former_members_data(
     story: Callable[..., World], options: dict[str, Any]
 ) -> None:
     """Each acknowledged write that the cluster lacks is in a measured copy."""

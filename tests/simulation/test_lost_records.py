@@ -47,7 +47,9 @@ def assert_restarted_with_every_write(world: World) -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"cluster_size": 1}, {"cluster_size": 5, "tls": True}])
-def test_members_restart_from_their_volumes(options: dict[str, Any]) -> None:
+def test_rebuilding_lost_scheduler_state_restarts_the_members_from_their_volumes(
+    options: dict[str, Any],
+) -> None:
     world = only_the_volumes_are_left(**options)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     assert_restarted_with_every_write(world)
@@ -57,7 +59,7 @@ def test_members_restart_from_their_volumes(options: dict[str, Any]) -> None:
     uninstall(world)
 
 
-def test_volumes_are_listed_before_and_during_the_rebuild() -> None:
+def test_stats_list_the_members_volumes_before_and_while_scheduler_state_is_rebuilt() -> None:
     def listed() -> list[tuple[str, str]]:
         rows = stats(world.scheduler.model, world.scheduler.now)["volumes"]
         return sorted((row["member"], row["state"]) for row in rows)
@@ -74,7 +76,7 @@ def test_volumes_are_listed_before_and_during_the_rebuild() -> None:
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 @pytest.mark.parametrize("running", [0, 1])
-def test_members_restart_while_the_master_shows_their_tasks(
+def test_rebuilding_scheduler_state_restarts_members_whose_tasks_mesos_still_lists(
     volume_size: float, running: int
 ) -> None:
     world = cluster_on_volumes(volume_size=volume_size)
@@ -84,11 +86,11 @@ def test_members_restart_while_the_master_shows_their_tasks(
     assert_restarted_with_every_write(world)
 
 
-def test_no_empty_cluster_starts_beside_the_volumes() -> None:
+def test_scheduler_that_lost_its_state_starts_no_empty_cluster_if_member_volumes_exist() -> None:
     assert_restarted_with_every_write(the_operator_waits_for_advice())
 
 
-def test_a_scheduler_without_the_rebuild_flag_finishes_a_rebuild_in_progress() -> None:
+def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_flag() -> None:
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -99,7 +101,7 @@ def test_a_scheduler_without_the_rebuild_flag_finishes_a_rebuild_in_progress() -
     assert_restarted_with_every_write(world)
 
 
-def test_a_task_that_a_restart_has_replaced_is_not_awaited() -> None:
+def test_scheduler_with_rebuilt_state_does_not_wait_for_a_members_superseded_task() -> None:
     """A new master answers nothing about the ended task until its agent is back."""
     world = cluster_on_volumes()
     *_, late = hosts = member_hosts(world)
@@ -120,7 +122,7 @@ def test_a_task_that_a_restart_has_replaced_is_not_awaited() -> None:
     assert_restarted_with_every_write(world)
 
 
-def test_a_rebuild_under_the_proven_reseed_policy_waits_for_every_members_data() -> None:
+def test_state_rebuild_waits_for_every_members_data_under_the_strict_reseed_policy() -> None:
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
@@ -146,7 +148,7 @@ def rebuild_with_weaker_flags(**protections: Any) -> World:
     return world
 
 
-def test_a_rebuild_keeps_the_backups_reseed_policy_until_it_is_acknowledged() -> None:
+def test_state_rebuild_obeys_the_reseed_policy_in_backups_until_the_operator_waives_it() -> None:
     world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
     assert "acknowledge protection" in status(world)
     assert not saved_record(world).members
@@ -155,14 +157,14 @@ def test_a_rebuild_keeps_the_backups_reseed_policy_until_it_is_acknowledged() ->
     assert not saved_record(world).protections.proven_reseed
 
 
-def test_a_rebuild_waits_for_the_reseed_timeout_stored_in_the_backups() -> None:
+def test_state_rebuild_waits_for_the_reseed_timeout_stored_in_the_backups() -> None:
     world = rebuild_with_weaker_flags(reseed_timeout=300.0)
     assert not saved_record(world).members
     world.run(240.0)
     assert saved_record(world).members
 
 
-def test_a_rebuild_keeps_its_strict_reseed_policy_if_the_next_scheduler_relaxes_it() -> None:
+def test_state_rebuild_keeps_the_strict_reseed_policy_if_the_next_scheduler_relaxes_it() -> None:
     world = cluster_on_volumes(reseed_policy=ReseedPolicy.PROVEN)
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -173,7 +175,7 @@ def test_a_rebuild_keeps_its_strict_reseed_policy_if_the_next_scheduler_relaxes_
     assert saved_record(world).protections.proven_reseed
 
 
-def test_waiving_safety_settings_does_not_waive_those_in_backups_that_were_not_yet_read() -> None:
+def test_safety_settings_found_in_backups_apply_despite_an_earlier_operator_waiver() -> None:
     world = cluster_on_volumes(backup_interval=1800.0, auto_reseed=False)
     hosts = member_hosts(world)
     world.storage.bare = True
@@ -190,7 +192,9 @@ def test_waiving_safety_settings_does_not_waive_those_in_backups_that_were_not_y
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_a_restore_ends_a_rebuild_that_finds_no_data(volume_size: float) -> None:
+def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_are_lost(
+    volume_size: float,
+) -> None:
     world = cluster_on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
     lose_power_and_record(world, member_hosts(world), [])
     world.run(3 * RESEED_TIMEOUT)
@@ -203,7 +207,9 @@ def test_a_restore_ends_a_rebuild_that_finds_no_data(volume_size: float) -> None
 
 
 @pytest.mark.parametrize("agents", [3, 5])
-def test_volumes_of_a_replaced_cluster_are_read_and_kept(agents: int) -> None:
+def test_state_rebuild_preserves_pre_reseed_volumes_but_restarts_the_current_cluster(
+    agents: int,
+) -> None:
     """With three agents the seed is still alone, and with five it has new peers."""
     world = an_old_majority_returns_first(agents=agents)
     assert_restarted_with_every_write(world)
@@ -213,7 +219,7 @@ def test_volumes_of_a_replaced_cluster_are_read_and_kept(agents: int) -> None:
     ]
 
 
-def test_volumes_that_a_backup_proves_outdated_stay_stopped_after_the_timeout() -> None:
+def test_state_rebuild_does_not_start_from_volumes_if_a_backup_is_from_a_later_cluster() -> None:
     world = cluster_on_volumes(backup_interval=1800.0)
     former = reseed_without_two(world)
     lose_power_and_record(world, member_hosts(world), former)
@@ -222,13 +228,13 @@ def test_volumes_that_a_backup_proves_outdated_stay_stopped_after_the_timeout() 
     assert_restarted_with_every_write(world)
 
 
-def test_a_returning_minority_is_reseeded_from_a_newer_backup() -> None:
+def test_state_rebuild_reseeds_from_a_backup_that_is_newer_than_the_surviving_data() -> None:
     world = a_minority_returns_beside_a_newer_backup()
     assert saved_record(world).reseeds[0].backup
     settle(world, 300.0)
 
 
-def test_rebuilding_an_outdated_record_destroys_a_removed_members_volume() -> None:
+def test_rebuilding_stale_scheduler_state_destroys_a_removed_members_volume() -> None:
     world = cluster_on_volumes(agents=4)
     old, removed = len(world.records.history) - 1, member_hosts(world)[0]
     world.mesos.power_off(removed)
@@ -243,7 +249,7 @@ def test_rebuilding_an_outdated_record_destroys_a_removed_members_volume() -> No
     assert not any("/volumes/" in path for path in world.hosts[removed].disk.paths)
 
 
-def test_a_volume_that_appears_after_the_record_is_rebuilt_has_its_revision_read() -> None:
+def test_scheduler_reads_the_revision_of_old_volumes_that_appear_after_a_state_rebuild() -> None:
     world = cluster_on_volumes()
     former = reseed_without_two(world)
     world.mesos.kill_master()
@@ -258,7 +264,7 @@ def test_a_volume_that_appears_after_the_record_is_rebuilt_has_its_revision_read
     )
 
 
-def test_rolling_the_record_back_to_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
+def test_reverted_scheduler_state_loses_no_writes_if_all_agents_were_marked_gone() -> None:
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     machines = member_hosts(world)
@@ -271,7 +277,7 @@ def test_rolling_the_record_back_to_bootstrap_keeps_the_volumes_of_gone_agents()
     assert_restarted_with_every_write(world)
 
 
-def test_rolling_the_record_back_to_bootstrap_keeps_the_sandboxes_of_killed_executors() -> None:
+def test_reverted_scheduler_state_loses_no_writes_in_sandboxes_of_killed_executors() -> None:
     world = cluster_on_volumes(volume_size=0.0)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.mesos.kill_master()  # so that the failures are reported after the rollback
@@ -283,7 +289,7 @@ def test_rolling_the_record_back_to_bootstrap_keeps_the_sandboxes_of_killed_exec
     assert_restarted_with_every_write(world)
 
 
-def test_rolling_the_record_back_to_bootstrap_destroys_no_volume() -> None:
+def test_reverted_scheduler_state_loses_no_writes_on_volumes_of_killed_executors() -> None:
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.inject(RecordRolledBack(pick=launched, seconds=0.0))
@@ -293,7 +299,7 @@ def test_rolling_the_record_back_to_bootstrap_destroys_no_volume() -> None:
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_rolling_the_record_back_to_bootstrap_keeps_members_that_were_restarted(
+def test_reverted_scheduler_state_loses_no_writes_if_members_have_restarted_since(
     volume_size: float,
 ) -> None:
     """Mesos reports their first tasks as unknown, just as if they had never been launched."""
@@ -344,7 +350,7 @@ def roll_back_to(world: World, step: bytes) -> None:
         pytest.param(0.0, b"launching", False, True, id="completed task"),
     ],
 )
-def test_rolling_the_record_back_to_bootstrap_keeps_data_of_tasks_that_mesos_forgot(
+def test_reverted_scheduler_state_loses_no_writes_if_mesos_forgot_the_members_tasks(
     volume_size: float, step: bytes, new_master: bool, reboot: bool
 ) -> None:
     """Each case is named after the only evidence that the members were launched."""
@@ -353,7 +359,7 @@ def test_rolling_the_record_back_to_bootstrap_keeps_data_of_tasks_that_mesos_for
     assert_restarted_with_every_write(world)
 
 
-def test_deleting_the_record_prevents_an_empty_cluster_when_mesos_shows_no_data() -> None:
+def test_state_rebuild_starts_no_empty_cluster_if_mesos_shows_no_member_data() -> None:
     world = after_all_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
     world.records.restore(None)
     world.restart_schedulers(run_mode=RunMode.REBUILD)

@@ -25,7 +25,7 @@ def replaced(world: World, count: int) -> int:
     return len(pickle.dumps(world.scheduler.model))
 
 
-def test_the_model_does_not_grow_with_the_number_of_replaced_members() -> None:
+def test_scheduler_memory_does_not_grow_with_the_number_of_replaced_members() -> None:
     world = healthy_cluster(None, agents=5, cluster_size=3)
     few = replaced(world, MAX_FORMER_TASKS + 2)
     assert replaced(world, 12) < 1.2 * few

@@ -32,14 +32,14 @@ CONFIG = SchedulerConfig(
 )
 
 
-def test_a_config_gives_the_settings_of_the_real_scheduler():
+def test_simulated_and_real_schedulers_derive_the_same_settings_from_a_config():
     simulated = Options(config=CONFIG).settings()
     real = SchedulerSetup.read(CONFIG).settings(simulated.artifacts, elected=True)
     backups = evolve(real.backups, tool=simulated.backups.tool, environment=())
     assert simulated == evolve(real, task_user="", backups=backups)
 
 
-def test_the_oracles_accept_a_world_with_a_config():
+def test_a_simulation_built_from_a_scheduler_config_breaks_no_invariant():
     faults = dict.fromkeys(("EtcdKilled", "PowerLost", "SchedulerKilled"), 1.0)
     outcome = schedule.run(Options(config=CONFIG, zones=2, faults=faults))
     assert outcome.violation == ""

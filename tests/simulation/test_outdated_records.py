@@ -39,7 +39,7 @@ def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 @pytest.mark.parametrize("new_master", [False, True])
-def test_former_members_do_not_serve_if_the_master_lists_later_members(
+def test_stale_scheduler_state_revives_no_old_members_if_mesos_lists_newer_ones(
     volume_size: float, *, new_master: bool
 ) -> None:
     """A new master knows the later members only after their agents have returned."""
@@ -52,7 +52,9 @@ def test_former_members_do_not_serve_if_the_master_lists_later_members(
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
-def test_former_members_do_not_serve_if_only_a_backup_shows_the_reseed(volume_size: float) -> None:
+def test_stale_scheduler_state_revives_no_old_members_if_a_backup_shows_a_later_reseed(
+    volume_size: float,
+) -> None:
     """With sandboxes the master keeps running, because a new master may not show the seed's."""
     world = cluster_on_volumes(volume_size=volume_size, backup_interval=1800.0)
     save = len(world.records.history) - 1
@@ -62,7 +64,7 @@ def test_former_members_do_not_serve_if_only_a_backup_shows_the_reseed(volume_si
     assert_only_this_cluster_returns(world, cluster_id)
 
 
-def test_a_record_from_before_a_restore_does_not_revive_the_old_cluster() -> None:
+def test_scheduler_state_from_before_a_restore_does_not_revive_the_old_cluster() -> None:
     world = cluster_on_volumes(agents=6, backup_interval=1800.0)
     save, former = len(world.records.history) - 1, member_hosts(world)
     world.operator.restore(over_living=True)

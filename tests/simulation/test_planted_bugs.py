@@ -318,7 +318,7 @@ def test_at_least_25_bugs_are_planted_and_each_has_a_description() -> None:
         assert bug.description.endswith((".", ")", ").")), f"{bug.name} has no story"
 
 
-def test_a_replaced_function_reaches_the_modules_that_import_it() -> None:
+def test_patching_a_function_also_patches_the_modules_that_import_it() -> None:
     def answers(*_: object) -> tuple[bool, bool]:
         return quorum.has_quorum(1, 3), health.has_quorum(1, 3)
 

@@ -20,7 +20,9 @@ RESTART = ProxyRestarted(pick=0, seconds=0.0)
 
 
 @pytest.mark.parametrize("admin_urls", [False, True])
-def test_another_frameworks_scheduler_misleads_no_old_or_new_proxy(admin_urls: bool) -> None:
+def test_proxy_stays_with_its_cluster_if_another_framework_takes_its_schedulers_address(
+    admin_urls: bool,
+) -> None:
     world = schedulers_swap_addresses(proxy_has_admin_urls=admin_urls)
     assert next_write(world) == saved_record(world).cluster_id
     world.inject(RESTART)
@@ -28,7 +30,7 @@ def test_another_frameworks_scheduler_misleads_no_old_or_new_proxy(admin_urls: b
     assert not world.proxy.staging.member.raft.state.keys
 
 
-def test_a_new_proxy_serves_while_the_scheduler_waits_for_a_rebuild() -> None:
+def test_a_new_proxy_serves_clients_while_the_schedulers_saved_state_is_lost() -> None:
     world = a_proxy_starts_without_a_record()
     cluster = next_write(world)
     assert phase(world) != "healthy"
@@ -36,7 +38,7 @@ def test_a_new_proxy_serves_while_the_scheduler_waits_for_a_rebuild() -> None:
     assert saved_record(world).cluster_id == cluster
 
 
-def test_proxies_keep_the_new_cluster_when_the_record_is_rolled_back_to_the_old() -> None:
+def test_proxy_stays_with_the_reseeded_cluster_when_scheduler_state_is_reverted() -> None:
     world = behind_a_proxy()
     before_the_reseed = world.records.history[-1]
     lose_data(world, 2)
@@ -50,7 +52,9 @@ def test_proxies_keep_the_new_cluster_when_the_record_is_rolled_back_to_the_old(
 
 
 @pytest.mark.parametrize("restore", [False, True], ids=["reseed", "restore"])
-def test_a_proxy_follows_a_new_cluster_without_the_admin_port(restore: bool) -> None:
+def test_proxy_finds_the_replacement_cluster_even_if_the_scheduler_is_unreachable(
+    restore: bool,
+) -> None:
     world = the_cluster_is_replaced_behind_a_firewall(restore=restore)
     assert next_write(world) == saved_record(world).cluster_id
     assert world.proxy.model.scheduler_failure

@@ -50,7 +50,7 @@ def test_a_voter_that_was_added_by_hand_blocks_an_automatic_reseed() -> None:
     assert saved_record(world).reseeds == ()
 
 
-def test_members_that_deny_all_probes_are_not_reseeded_or_replaced() -> None:
+def test_members_that_answer_probes_with_auth_errors_are_not_reseeded_or_replaced() -> None:
     """A denial shows that the member is running."""
     world = etcd_denies_all_probes()
     settle(world)
@@ -71,7 +71,7 @@ def test_a_restart_waits_until_the_other_members_form_a_quorum() -> None:
     assert [one.id for one in last.tasks] == [f"{AHEAD}-2"]
 
 
-def test_a_member_that_dies_during_a_rollouts_undo_gets_the_old_resources() -> None:
+def test_member_that_dies_while_a_cpu_change_is_being_reverted_gets_the_original_cpus() -> None:
     """Otherwise the undo might never finish."""
     world = a_rollout_is_undone()
     run_until(world, lambda: cpus(world) == [1.0] * 5)
@@ -79,7 +79,7 @@ def test_a_member_that_dies_during_a_rollouts_undo_gets_the_old_resources() -> N
     assert phase(world) == "healthy"
 
 
-def test_a_member_that_dies_after_a_rollouts_undo_gets_the_old_resources() -> None:
+def test_member_that_dies_after_a_cpu_change_was_reverted_gets_the_original_cpus() -> None:
     """The flags still have the values of the undone rollout."""
     world = a_rollout_was_undone()
     settle(world)

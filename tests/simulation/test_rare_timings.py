@@ -40,7 +40,7 @@ HEALED = {
 
 
 @pytest.mark.parametrize("story", HEALED, ids=lambda story: story.__name__)
-def test_the_cluster_ends_healthy_with_the_expected_generation_and_size(
+def test_cluster_becomes_healthy_again_after_each_badly_timed_fault(
     story: Callable[[], World],
 ) -> None:
     world = story()
@@ -56,14 +56,14 @@ def test_a_reseed_from_a_survivor_with_a_full_disk_completes_once_space_is_freed
     assert phase(world) == "healthy"
 
 
-def test_an_older_backup_is_not_restored_automatically() -> None:
+def test_no_older_backup_is_restored_automatically_if_the_newest_is_damaged() -> None:
     world = rare_timings.the_newest_backup_is_damaged()
     settle(world)
     assert phase(world) == "lost"
     assert saved_record(world).restores == ()
 
 
-def test_a_cluster_that_was_moved_out_keeps_serving_without_mesos_tasks() -> None:
+def test_a_cluster_migrated_out_of_mesos_keeps_serving_without_mesos_tasks() -> None:
     world = migrations.a_cluster_is_moved_out()
     settle(world)
     assert phase(world) == "uninstalling"

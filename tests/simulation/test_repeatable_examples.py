@@ -25,7 +25,9 @@ def examples() -> list[int]:
 
 
 @pytest.mark.skipif(not settings().derandomize, reason="this profile draws new examples each time")
-def test_examples_do_not_depend_on_the_imported_modules(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hypothesis_draws_the_same_examples_whichever_modules_are_imported(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     before = examples()
     # Not `tmp_path`: hypothesis ignores modules whose path looks like that of a test.
     with tempfile.TemporaryDirectory() as folder:

@@ -29,7 +29,7 @@ def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
     assert saved_record(world).member_of_task(removed.task.id) is not None
 
 
-def test_availability_may_be_reported_as_unknown_while_the_record_is_outdated() -> None:
+def test_availability_is_reported_as_unknown_while_scheduler_state_is_stale() -> None:
     """Clients cannot write, but members that the record does not list might be serving."""
     world = healthy_cluster(None, agents=4, cluster_size=3)
     earlier = world.records.history[-1]
@@ -43,7 +43,7 @@ def test_availability_may_be_reported_as_unknown_while_the_record_is_outdated() 
     assert world.scheduler.model.availability.state is State.UNKNOWN
 
 
-def test_a_new_framework_may_wait_beside_backups_that_need_a_newer_etcd() -> None:
+def test_scheduler_that_lost_its_state_keeps_waiting_if_all_backups_need_a_newer_etcd() -> None:
     """The target has only the backups from before this world began, which etcd 3.5 took."""
     world = World(Options(seed=5004, elected=False, etcd_version="3.4.23", backup_interval=1800.0))
     world.storage.full = True

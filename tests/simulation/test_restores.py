@@ -72,7 +72,7 @@ def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
     assert f"{newest} is damaged" in waits[Code.RESTORE_GIVEN_UP]
 
 
-def test_the_previous_backup_is_restored_if_older_backups_are_allowed() -> None:
+def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed() -> None:
     world = lost(restore_automatic=True, restore_older=True)
     before = world.operator.restorable()[-2].name
     world.inject(BackupRots(pick=1))
@@ -123,7 +123,7 @@ def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> No
     assert Code.RESTORE_GIVEN_UP in waits
 
 
-def test_restore_from_is_not_applied_twice_if_the_target_returns_late() -> None:
+def test_initial_restore_is_not_repeated_after_state_loss_during_a_backup_storage_outage() -> None:
     world = healthy_cluster(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
     world.run(20.0)
     lose_data(world, 3)

@@ -29,11 +29,13 @@ def assert_writes_recoverable(world: World) -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"size": 1}, {"size": 5, **VOLUMES}], ids=str)
-def test_members_restart_when_their_disks_are_mounted(options: dict[str, Any]) -> None:
+def test_members_restart_with_their_data_when_their_disks_are_mounted_late(
+    options: dict[str, Any],
+) -> None:
     assert_restarted(scenarios.disks_are_mounted_late(**options))
 
 
-def test_the_next_scheduler_keeps_looking_for_data_and_the_phase_stays_lost() -> None:
+def test_scheduler_keeps_looking_for_missing_member_data_after_a_failover() -> None:
     world = without_disks()
     world.scheduler.kill()
     run_until(world, lambda: phase(world) == "lost")
@@ -42,7 +44,7 @@ def test_the_next_scheduler_keeps_looking_for_data_and_the_phase_stays_lost() ->
     assert_restarted(mount_all(world))
 
 
-def test_members_that_were_declared_dead_restart_one_by_one() -> None:
+def test_members_declared_dead_restart_with_their_data_when_their_hosts_come_back() -> None:
     world = scenarios.declared_dead()
     for host in world.mesos.agents:
         world.mesos.power_on(host)
@@ -51,7 +53,7 @@ def test_members_that_were_declared_dead_restart_one_by_one() -> None:
 
 
 @pytest.mark.parametrize("mounted", [True, False])
-def test_a_reseed_looks_for_data_again_before_it_chooses_a_seed(mounted: bool) -> None:
+def test_scheduler_checks_again_for_missing_member_data_before_it_reseeds(mounted: bool) -> None:
     world, late = scenarios.a_majority_is_not_found(auto_reseed=False)
     world.run(12.0)
     for host in late if mounted else ():
@@ -79,7 +81,7 @@ def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data(
 
 
 @pytest.mark.parametrize("options", [{}, VOLUMES], ids=str)
-def test_writes_on_a_disk_that_returns_after_a_restore_can_be_recovered(
+def test_writes_on_a_disk_that_is_remounted_after_a_restore_can_be_recovered(
     options: dict[str, Any],
 ) -> None:
     world = without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
@@ -107,7 +109,7 @@ def test_a_restore_looks_for_data_again_before_it_destroys_empty_volumes(mounted
     run_until(world, lambda: bool(saved_record(world).restores))
 
 
-def test_a_restore_requested_during_a_search_for_data_is_deferred() -> None:
+def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() -> None:
     world = without_disks(size=1, backup_interval=1800.0)
     run_until(world, lambda: saved_record(world).members[0].tasks[-1].id == "etcd-1-3")
     world.operator.restore()
@@ -115,9 +117,9 @@ def test_a_restore_requested_during_a_search_for_data_is_deferred() -> None:
     run_until(world, lambda: bool(saved_record(world).restores))
 
 
-def test_the_operator_cancels_a_restore_when_the_data_is_back() -> None:
+def test_operator_can_cancel_a_restore_when_the_members_volumes_reappear() -> None:
     assert_restarted(scenarios.volumes_return_during_a_restore())
 
 
-def test_a_lost_record_is_rebuilt_after_its_restore_is_cancelled() -> None:
+def test_lost_scheduler_state_is_rebuilt_from_volumes_after_a_restore_is_cancelled() -> None:
     assert_restarted(scenarios.volumes_return_after_the_record_is_lost())

@@ -110,17 +110,17 @@ MAX_SEEDS = 300
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_random_schedules_keep_every_invariant(seed: int) -> None:
+def test_random_fault_sequences_break_no_invariant(seed: int) -> None:
     assert schedule.run(draw(seed, registered())).violation == ""
 
 
 @pytest.mark.parametrize("seed", [20, 149, 362, 1211, 1560, 1898])
-def test_recorded_schedules_keep_every_invariant(seed: int) -> None:
+def test_recorded_fault_sequences_break_no_invariant(seed: int) -> None:
     assert schedule.run(without_proxy(seed)).violation == ""
 
 
 @pytest.mark.timeout(1200)
-def test_every_oracle_runs_in_some_schedule() -> None:
+def test_every_oracle_runs_in_at_least_one_random_simulation() -> None:
     report = Report()
     for seed in (*COVERING_SEEDS, *range(MAX_SEEDS)):
         report.add(schedule.run(draw(seed, registered())))
@@ -131,7 +131,7 @@ def test_every_oracle_runs_in_some_schedule() -> None:
 
 
 @pytest.mark.parametrize("seed", REGRESSIONS, ids=str)
-def test_seeds_that_once_found_a_bug_pass(seed: int) -> None:
+def test_random_seeds_that_once_exposed_a_bug_now_break_no_invariant(seed: int) -> None:
     assert schedule.run(without_comparisons(seed)).violation == ""
 
 
@@ -218,7 +218,7 @@ def test_the_simulation_rejects_a_process_that_runs_on_a_host_that_is_down() -> 
     [{"cluster_size": 1}, {"cluster_size": 5, "agents": 5}, {"etcd_version": "3.4.23"}],
     ids=str,
 )
-def test_a_cluster_with_only_repeated_updates_stays_healthy_and_keeps_its_writes(
+def test_duplicate_mesos_status_updates_leave_the_cluster_healthy_and_lose_no_writes(
     change: dict[str, Any],
 ) -> None:
     options = evolve(Options(seed=2, faults={"UpdateRepeated": 1.0}), **change)

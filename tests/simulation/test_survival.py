@@ -44,7 +44,7 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
     assert result.advice is None
 
 
-def test_the_simulated_times_are_within_a_quarter_of_those_on_apache_mesos():
+def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos():
     """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
     machine, majority = row("machine"), row("majority")
     assert machine.seconds_without_writes == 0
@@ -63,7 +63,7 @@ def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
     assert result.advice.flags == "-auto-reseed=true"
 
 
-def test_a_partition_splits_the_cluster_only_if_it_reseeds_after_a_timeout():
+def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeout():
     result = row("partition", **CALM)
     assert result.two_clusters
     assert result.lost_writes > 400
@@ -75,7 +75,7 @@ def test_a_partition_splits_the_cluster_only_if_it_reseeds_after_a_timeout():
         assert safe.seconds_without_writes == pytest.approx(420, abs=20)
 
 
-def test_without_backups_lost_data_is_gone():
+def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
     result = row("all-data", **CALM)
     assert result.all_data_lost
     assert result.seconds_without_writes == math.inf
@@ -84,7 +84,7 @@ def test_without_backups_lost_data_is_gone():
     assert result.advice.effects.lost_writes <= 10
 
 
-def test_volumes_optional_tls_and_the_change_log_work_together():
+def test_automatic_restore_works_with_volumes_optional_tls_and_the_change_log_combined():
     tls = {"ca_cert_file": "ca.crt", "ca_key_file": "ca.key", "tls_optional": True}
     volumes = {"mesos_role": "etcd", "volume_size": 4096}
     result = row("all-data", **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto")
@@ -109,7 +109,7 @@ def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
         ({"constraints": ("@zone:LIKE:eu-1",), "agents": 9}, "-constraints=@zone:GROUP_BY:3"),
     ],
 )
-def test_members_in_one_zone_are_lost_with_it(world, advice):
+def test_a_zone_outage_loses_all_data_if_all_members_are_in_that_zone(world, advice):
     result = row("zone", **world, **CALM)
     assert result.all_data_lost
     assert result.advice.flags == advice
@@ -123,7 +123,7 @@ def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
     assert result.advice.flags == "-agents=6 -zones=4"
 
 
-def test_a_record_in_memory_does_not_survive_a_power_cut():
+def test_scheduler_state_kept_only_in_memory_must_be_rebuilt_after_a_power_cut():
     result = row("power-cut")
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-zk-framework-persist=URL"
@@ -131,13 +131,13 @@ def test_a_record_in_memory_does_not_survive_a_power_cut():
     assert result.advice.effects.lost_writes == 0
 
 
-def test_clients_do_not_notice_a_lost_record():
+def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
     result = row("record", **ZOOKEEPER)
     assert (result.seconds_without_writes, result.lost_writes) == (0, 0)
     assert result.operator_actions == ("-rebuild-record",)
 
 
-def test_mesos_kills_the_cluster_after_a_short_failover_timeout():
+def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_timeout():
     result = row("schedulers", failover_timeout_seconds=120, **ZOOKEEPER)
     assert result.seconds_without_writes == math.inf
     assert result.operator_actions == ("manual recovery",)
@@ -148,7 +148,7 @@ def test_a_longer_election_timeout_means_a_longer_outage():
     assert row("leader-machine", etcd_option=("election-timeout=8000",)).seconds_without_writes > 7
 
 
-def test_a_cluster_that_does_not_fit_is_an_error():
+def test_simulating_a_cluster_with_too_few_agents_raises_an_error():
     with pytest.raises(DoesNotStart, match=r"-agents=2 .* 2 of 3 members"):
         row("member", agents=2)
 
@@ -160,6 +160,6 @@ def test_the_examples_in_the_manual_pass():
     scope["test_a_lost_machine_is_replaced"]()
 
 
-def test_an_unknown_failure_is_an_error():
+def test_an_unknown_failure_scenario_name_is_rejected():
     with pytest.raises(BadUsage, match="names from: member, machine"):
         row("flood")

@@ -27,7 +27,7 @@ def test_a_sample_of_faults_injected_during_each_operation_breaks_no_invariant(
 @pytest.mark.parametrize(
     "case", ["reseed/6/RecordRolledBack/short", "restore-over-living/8/RecordRolledBack/short"]
 )
-def test_a_reseeded_cluster_keeps_its_writes_if_the_record_is_rolled_back_to_before_it(
+def test_reseeded_cluster_keeps_its_writes_if_scheduler_state_reverts_to_before_reseed(
     case: str,
 ) -> None:
     outcome = sweep.run(sweep.parse(case))
@@ -35,7 +35,7 @@ def test_a_reseeded_cluster_keeps_its_writes_if_the_record_is_rolled_back_to_bef
     assert outcome.writes > 0
 
 
-def test_rolling_back_the_record_during_a_restore_launches_no_second_cluster() -> None:
+def test_reverting_scheduler_state_during_a_restore_launches_no_second_cluster() -> None:
     assert sweep.run(sweep.parse("restore/17/RecordRolledBack/short")).violation == ""
 
 
@@ -43,7 +43,7 @@ def test_a_learner_without_data_does_not_replace_a_restored_cluster_after_a_disk
     assert sweep.run(sweep.parse("restore/19/DiskLost/short")).violation == ""
 
 
-def test_a_reseeded_cluster_is_backed_up_after_its_record_is_rebuilt() -> None:
+def test_a_reseeded_cluster_is_backed_up_after_scheduler_state_is_rebuilt() -> None:
     assert sweep.run(sweep.parse("reseed-with-log/11/RecordRolledBack/short")).violation == ""
 
 

@@ -55,7 +55,7 @@ def test_the_same_seed_gives_the_same_trace(example):
     assert any(" fault " in line for line in trace())
 
 
-def test_a_trial_without_machines_names_the_missing_machine(example):
+def test_simulation_that_uses_an_undeclared_machine_fails_with_that_machines_name(example):
     class Nowhere(example["Databases"]):
         machines = ()
 

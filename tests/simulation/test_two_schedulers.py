@@ -80,7 +80,7 @@ def test_a_scheduler_that_was_replaced_while_cut_off_exits_and_changes_nothing()
     settle(world)
 
 
-def test_an_uninstall_leaves_no_record_executor_or_etcd() -> None:
+def test_an_uninstall_leaves_no_scheduler_state_executor_or_etcd_process() -> None:
     world = healthy_world()
     world.settings = evolve(world.settings, run_mode=RunMode.UNINSTALL)
     for scheduler in world.schedulers:

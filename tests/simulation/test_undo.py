@@ -52,11 +52,11 @@ def host_of(world: World, order: orders.Order):
     ],
     ids=str,
 )
-def test_the_safety_backup_before_a_rollback_has_every_acknowledged_write(options) -> None:
+def test_restore_over_a_live_cluster_first_backs_up_every_acknowledged_write(options) -> None:
     assert_undo_is_complete(a_busy_cluster_is_rolled_back(**options))
 
 
-def test_the_next_scheduler_completes_the_safety_backup_before_a_rollback() -> None:
+def test_the_pre_restore_backup_is_completed_after_a_scheduler_crash() -> None:
     world = busy_cluster()
     epoch = saved_record(world).epoch
     world.scheduler.crash_before(
@@ -67,7 +67,7 @@ def test_the_next_scheduler_completes_the_safety_backup_before_a_rollback() -> N
     assert_undo_is_complete(world)
 
 
-def test_the_rollback_is_abandoned_if_the_target_rejects_the_last_writes() -> None:
+def test_restore_over_a_live_cluster_aborts_if_its_last_writes_cannot_be_backed_up() -> None:
     world = busy_cluster()
     on_executor_command(world, orders.Hold, lambda _: setattr(world.storage, "full", True))
     roll_back(world)
@@ -75,7 +75,7 @@ def test_the_rollback_is_abandoned_if_the_target_rejects_the_last_writes() -> No
     assert_serves_the_first_clusters_writes(world)
 
 
-def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
+def test_restore_over_a_live_cluster_aborts_if_most_members_die_as_it_starts() -> None:
     """The last writes may be only on the disks of the two others."""
     world = busy_cluster(volume_size=1024.0)
     for executor in list(world.executors.running)[:2]:
@@ -85,7 +85,7 @@ def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
     assert_serves_the_first_clusters_writes(world)
 
 
-def test_a_cluster_lost_during_a_rollback_is_restored_from_the_safety_backup() -> None:
+def test_cluster_that_loses_all_members_mid_restore_recovers_from_the_pre_restore_backup() -> None:
     world = busy_cluster(restore_automatic=True, reseed_timeout=40.0)
     directories = [process.directory for process in world.etcd.processes]
 
@@ -115,14 +115,14 @@ def fail_the_first_copy(world: World, until: type[orders.Order]) -> None:
     )
 
 
-def test_another_member_provides_the_safety_backup_if_copying_the_first_ones_data_fails() -> None:
+def test_the_pre_restore_backup_is_taken_from_another_member_if_the_first_one_fails() -> None:
     world = busy_cluster()
     fail_the_first_copy(world, until=orders.BackupKept)
     roll_back(world)
     assert_undo_is_complete(world)
 
 
-def test_a_rollback_reports_which_writes_its_safety_backup_may_lack_if_copying_fails() -> None:
+def test_a_restore_reports_which_writes_an_incomplete_pre_restore_backup_may_lack() -> None:
     world = busy_cluster(cluster_size=1)
     fail_the_first_copy(world, until=orders.FetchBackup)
     roll_back(world)

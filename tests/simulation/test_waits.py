@@ -53,7 +53,7 @@ def status(world: World) -> str:
         (5, 3, True, {"tls": True}),
     ],
 )
-def test_a_readdressed_majority_is_reseeded_at_once(
+def test_scheduler_reseeds_at_once_if_most_members_ip_addresses_change(
     size: int, count: int, new_ids: bool, options: dict[str, Any]
 ) -> None:
     world = cluster_with_writes(size, **options)
@@ -72,14 +72,14 @@ def test_a_reseed_uses_the_member_with_the_newest_data_even_if_its_address_chang
     assert seed.host != seed.hostname
 
 
-def test_a_readdressed_minority_is_replaced_at_once() -> None:
+def test_cluster_heals_at_once_without_a_reseed_if_one_members_ip_address_changes() -> None:
     world = cluster_with_writes(3)
     readdress(world, 1)
     world.run(AT_ONCE)
     assert (phase(world), saved_record(world).generation) == ("healthy", 1)
 
 
-def test_without_auto_reseed_the_next_scheduler_names_the_addresses() -> None:
+def test_status_reports_changed_member_addresses_after_failover_if_auto_reseed_is_off() -> None:
     world = cluster_with_writes(3, auto_reseed=False)
     readdress(world, 2)
     world.run(AT_ONCE)
@@ -90,7 +90,7 @@ def test_without_auto_reseed_the_next_scheduler_names_the_addresses() -> None:
     assert "resources" not in status(world)
 
 
-def test_a_rebuilt_record_without_backups_waits_for_the_operators_reseed() -> None:
+def test_scheduler_with_rebuilt_state_does_not_auto_reseed_while_backups_are_missing() -> None:
     world = cluster_with_writes(
         3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0
     )
@@ -107,7 +107,7 @@ def test_a_rebuilt_record_without_backups_waits_for_the_operators_reseed() -> No
     run_until(world, lambda: phase(world) == "healthy")
 
 
-def test_a_machine_that_is_still_off_is_awaited() -> None:
+def test_reseed_after_an_address_change_waits_for_a_member_whose_host_is_still_off() -> None:
     world = cluster_with_writes(3)
     late = hosts_with_executors(world)[0]
     readdress(world, 2)
@@ -128,7 +128,9 @@ def test_the_data_of_former_members_is_inspected_after_their_addresses_change() 
 
 
 @pytest.mark.parametrize("lost_after", [0.0, 12.0])
-def test_a_rebuilt_record_knows_the_new_addresses(lost_after: float) -> None:
+def test_cluster_recovers_if_all_addresses_change_and_scheduler_state_is_lost(
+    lost_after: float,
+) -> None:
     """The record is lost while the machines are off, or when tasks already hold their data."""
     world = cluster_with_writes(3, volume_size=1024.0)
     readdress(world, 3)
@@ -141,7 +143,7 @@ def test_a_rebuilt_record_knows_the_new_addresses(lost_after: float) -> None:
 
 @pytest.mark.parametrize("victim", ["scheduler", "executor", "disk"])
 @pytest.mark.parametrize("command", [orders.MeasureCopy, orders.Seed])
-def test_an_interrupted_reseed_finishes_at_the_new_address(
+def test_a_reseed_caused_by_an_ip_address_change_finishes_despite_an_interruption(
     command: type[orders.Order], victim: str
 ) -> None:
     world = cluster_with_writes(1)
@@ -156,7 +158,7 @@ def test_an_interrupted_reseed_finishes_at_the_new_address(
     assert (phase(world), saved_record(world).reseed_count) == ("healthy", 1)
 
 
-def test_a_finished_restart_does_not_delay_a_reseed() -> None:
+def test_an_earlier_restart_of_the_surviving_member_does_not_delay_a_reseed() -> None:
     world = cluster_with_writes(3)
     executors_by_member(world)["etcd-3"].kill()
     world.run(20.0)
@@ -166,7 +168,7 @@ def test_a_finished_restart_does_not_delay_a_reseed() -> None:
     assert [reseed.member for reseed in saved_record(world).reseeds] == ["etcd-3"], status(world)
 
 
-def test_a_restarted_member_does_not_wait_for_resources() -> None:
+def test_status_says_a_restarted_member_waits_for_quorum_not_for_resources() -> None:
     world = cluster_with_writes(3)
     first, *_ = machines = hosts_with_executors(world)
     for machine in machines:

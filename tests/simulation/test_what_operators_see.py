@@ -115,7 +115,7 @@ def test_a_lost_member_shows_the_cluster_at_risk_and_is_replaced_at_the_predicte
 
 
 @pytest.mark.parametrize(("sandbox_remains", "launches"), [(True, 1), (False, 2)])
-def test_replacing_a_member_takes_one_launch_if_its_sandbox_is_seen_to_have_no_data(
+def test_member_whose_sandbox_is_known_to_be_empty_is_replaced_without_a_restart_attempt(
     world, sandbox_remains, launches
 ):
     world.executors.keeps_sandboxes = sandbox_remains
@@ -128,7 +128,7 @@ def test_replacing_a_member_takes_one_launch_if_its_sandbox_is_seen_to_have_no_d
     assert sum(event["kind"] == "launch" for event in world.history()) == 3 + launches
 
 
-def test_an_outage_is_forecast_and_recorded_as_clients_saw_it(world):
+def test_predicted_and_recorded_outage_times_match_what_clients_experienced(world):
     world.switch_off("etcd-1", "etcd-2")
     world.run(15.0)
     early, (first, second, *_) = world.status(), world.screen()
@@ -181,7 +181,7 @@ def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
     assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
 
 
-def test_an_incident_reports_a_data_loss_whose_event_was_never_stored(world):
+def test_incident_report_shows_data_loss_even_if_the_event_history_missed_it(world):
     """A scheduler that is killed loses the events of its last second."""
     world.switch_off("etcd-1", "etcd-2")
     world.run(400.0)
@@ -191,7 +191,7 @@ def test_an_incident_reports_a_data_loss_whose_event_was_never_stored(world):
     assert [incident["data"]] == [one["data"] for one in world.incidents()]
 
 
-def test_a_planned_restore_is_the_cause_of_its_incident(tmp_path):
+def test_incident_report_names_a_requested_restore_as_the_cause(tmp_path):
     world = Watched(tmp_path, restore_from=True)
     world.operator.restore(over_living=True)
     world.run(90.0)
@@ -207,7 +207,7 @@ def test_a_planned_restore_is_the_cause_of_its_incident(tmp_path):
     ]
 
 
-def test_a_scheduler_that_takes_over_a_resize_blames_no_member(tmp_path):
+def test_incident_report_blames_the_resize_not_a_member_after_a_failover_mid_resize(tmp_path):
     world = Watched(tmp_path, agents=3)
     world.operator.resize(5)
     world.fail_over()
@@ -222,7 +222,7 @@ def test_status_shows_the_command_to_run_and_no_countdown_if_an_operator_must_ac
     assert re.fullmatch("Now: .*etcd-mesos-ctl reseed.*", world.screen()[1])
 
 
-def test_a_recovering_scheduler_says_that_a_dead_cluster_is_down(world):
+def test_status_shows_a_dead_cluster_as_down_while_recovering_from_a_master_failover(world):
     world.switch_off("etcd-1", "etcd-2", "etcd-3")
     world.mesos.fail_over()
     for seconds in (20.0, 300.0):
@@ -242,7 +242,7 @@ def test_losing_the_master_or_the_scheduler_is_no_incident(world):
     assert world.incidents() == []
 
 
-def test_a_dry_run_and_the_status_list_the_same_silent_members(world):
+def test_reseed_dry_run_and_status_list_the_same_unresponsive_members(world):
     world.switch_off("etcd-1", "etcd-2")
     world.run(65.0)
     silent = [one["member"] for one in world.status()["findings"] if one["name"] == "silent"]
@@ -273,7 +273,7 @@ PLANNED = {
 
 
 @pytest.mark.parametrize("name", PLANNED)
-def test_planned_work_is_named_and_raises_no_alarm(tmp_path, name):
+def test_status_names_a_planned_operation_in_progress_and_shows_no_warning(tmp_path, name):
     world = Watched(tmp_path, elected=False)
     PLANNED[name](world)
     earlier = len(world.history())
@@ -287,7 +287,7 @@ def test_planned_work_is_named_and_raises_no_alarm(tmp_path, name):
     assert seen[-1]["next"] is None
 
 
-def test_a_rollout_counts_down_to_each_step(tmp_path):
+def test_status_announces_each_step_of_a_rolling_update_before_it_starts(tmp_path):
     world = Watched(tmp_path, elected=False)
     roll_out(world)
     lines = [world.screen()[1] for _ in world.statuses(60)]
@@ -326,7 +326,7 @@ def test_moving_the_leader_logs_no_outage(tmp_path, size):
         assert "-> degraded" not in event["text"] or "planned work" in event["text"]
 
 
-def test_a_possible_loss_is_shown_until_it_is_acknowledged(world):
+def test_status_warns_of_possible_data_loss_until_the_operator_acknowledges_it(world):
     """The warning and the acknowledgement both survive a failover, which repeats no event."""
     world.switch_off("etcd-1", "etcd-2")
     world.run(400.0)
@@ -343,7 +343,7 @@ def test_a_possible_loss_is_shown_until_it_is_acknowledged(world):
 
 
 @pytest.mark.parametrize("automatic", [True, False])
-def test_the_history_names_the_right_leader_across_a_restore(tmp_path, automatic):
+def test_event_history_names_the_right_etcd_leader_across_a_restore(tmp_path, automatic):
     """The new cluster's terms are lower.  Only an automatic restore needs an acknowledgement."""
     world = Watched(tmp_path, keeps_sandboxes=False, restore_automatic=automatic)
     for _ in range(3):

@@ -23,7 +23,7 @@ def test_a_cluster_that_kept_its_quorum_must_end_healthy() -> None:
     assert "a majority of the 3 voters is left" in said
 
 
-def test_a_cluster_may_end_as_lost_if_all_its_members_are_reported_dead() -> None:
+def test_oracle_accepts_a_cluster_that_stays_down_if_all_members_are_reported_dead() -> None:
     dead = {t: evolve(DEAD, task_id=t) for m in make.SERVED.members for t in [m.tasks[0].id]}
     lost = make.model(make.SERVED, "lost", tasks=dead)
     assert (
@@ -44,7 +44,7 @@ def test_the_final_status_must_report_a_dead_member_as_lost() -> None:
     assert "does not say that etcd-1 is lost" in make.verdict("it_ends_well", degraded)
 
 
-def test_a_survivor_with_data_must_end_in_a_reseed() -> None:
+def test_oracle_rejects_a_cluster_left_without_quorum_although_a_reseed_is_possible() -> None:
     """The exception is a reseed that waits for an operator who does not respond."""
     waiting = make.settled(
         phase="degraded", alive=frozenset({"etcd-3-1"}), lost_majority=True, operator=True
@@ -54,7 +54,7 @@ def test_a_survivor_with_data_must_end_in_a_reseed() -> None:
     )
 
 
-def test_an_external_member_may_remain_unless_the_adoption_is_finishing() -> None:
+def test_oracle_accepts_members_outside_mesos_unless_migration_into_mesos_is_finishing() -> None:
 
     def end(stage: MoveStage) -> str:
         first, *others = make.SERVED.members

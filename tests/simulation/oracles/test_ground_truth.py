@@ -69,23 +69,25 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("why", EXCUSED)
-def test_an_unavoidable_or_accepted_loss_is_excused(why: str) -> None:
+def test_oracle_allows_data_loss_that_was_unavoidable_or_that_the_operator_accepted(
+    why: str,
+) -> None:
     assert make.verdict(KEPT, *SERVES, *EXCUSED[why]) == ""
 
 
 @pytest.mark.parametrize("says", REFUSED)
-def test_an_avoidable_loss_is_a_violation(says: str) -> None:
+def test_oracle_rejects_an_avoidable_loss_of_acknowledged_writes(says: str) -> None:
     assert says in make.verdict(KEPT, *SERVES, *REFUSED[says])
 
 
 @pytest.mark.parametrize("accepted", [ACCEPTED, evolve(ACCEPTED, member="etcd-1"), RESTORES])
 @pytest.mark.parametrize("loss", [replaced(COPY), (DESTROYED,)])
-def test_accepting_one_loss_excuses_no_other(accepted, loss) -> None:
+def test_oracle_rejects_data_loss_other_than_the_one_the_operator_accepted(accepted, loss) -> None:
     assert "1 of 1 acknowledged writes" in make.verdict(KEPT, *SERVES, accepted, *loss)
 
 
 @pytest.mark.parametrize(("copy", "refused"), [(BRIEFLY_AWAY, False), (COPY, True)])
-def test_an_automatic_restore_may_lose_only_writes_that_no_reachable_copy_has(
+def test_oracle_rejects_an_automatic_restore_that_loses_writes_that_are_still_reachable(
     copy: f.Copy, refused: bool
 ) -> None:
     settings = evolve(make.OPTIONS, restore_automatic=True).settings()
@@ -96,7 +98,7 @@ def test_an_automatic_restore_may_lose_only_writes_that_no_reachable_copy_has(
 
 
 @pytest.mark.parametrize("excuse", [{}, {"undo": COPY.keys}, {"uncopyable": COPY.keys}])
-def test_a_rollback_may_lose_only_writes_that_its_safety_backup_has_or_could_not_get(
+def test_restoring_over_a_live_cluster_may_lose_only_backed_up_or_unobtainable_writes(
     excuse,
 ) -> None:
     restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))

@@ -11,26 +11,26 @@ from tests.simulation.oracles.replaced_records import REBUILT, rebuilt
 LAUNCH = (make.stored(make.LAUNCHING), make.sent(make.launch()))
 
 
-def test_only_rebuilding_the_record_may_skip_cluster_generation_numbers() -> None:
+def test_oracle_allows_a_gap_in_cluster_generations_only_if_scheduler_state_is_rebuilt() -> None:
     assert make.verdict("served_is_for_ever", *rebuilt()) == ""
     later = make.stored(evolve(REBUILT, generation=201), process=2)
     assert "201 begins after 101" in make.verdict("served_is_for_ever", *rebuilt(), later)
 
 
-def test_a_rebuilt_record_must_not_call_a_running_member_dead() -> None:
+def test_oracle_rejects_rebuilt_scheduler_state_that_lists_a_running_member_as_dead() -> None:
     member = make.member(1)
     dead = evolve(member, tasks=(evolve(member.tasks[0], ended="TASK_GONE"),))
     trace = (make.etcd_started(1), *rebuilt(evolve(REBUILT, members=(dead,))))
     assert "etcd-1-1 has exited" in make.verdict("rebuilt_records_fit_what_runs", *trace)
 
 
-def test_a_task_id_that_a_rolled_back_record_lacks_may_be_reused_once() -> None:
+def test_oracle_allows_one_reuse_of_a_task_id_missing_from_reverted_scheduler_state() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.record()), *LAUNCH)
     assert make.verdict("launches_are_on_record", *trace) == ""
     assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)
 
 
-def test_a_task_id_that_the_old_record_has_is_not_used_again() -> None:
+def test_oracle_rejects_reuse_of_a_task_id_that_reverted_scheduler_state_still_lists() -> None:
     trace = (*LAUNCH, f.RecordReplaced(record=make.LAUNCHING), *LAUNCH)
     assert "a second time" in make.verdict("launches_are_on_record", *trace)
 

@@ -478,18 +478,20 @@ def test_valid_backup_and_restore_traces_are_accepted(name: str, trace: tuple[f.
     assert make.verdict(name, *trace) == ""
 
 
-def test_a_wait_without_a_reason_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oracle_rejects_a_scheduler_that_does_not_explain_why_it_is_waiting(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """No trace can make the real why() silent, so it is silenced here."""
     monkeypatch.setattr("etcdmesos.simulation.oracles.members.why", lambda *_: "")
     assert make.verdict("it_says_why", make.stepped()) == "why() says ''"
 
 
-def test_any_scheduler_may_act_when_there_is_no_election() -> None:
+def test_oracle_lets_any_scheduler_act_if_scheduler_leader_election_is_disabled() -> None:
     alone = evolve(make.SETTINGS, elected=False)
     assert make.verdict("only_the_leader_acts", make.stepped(None, KILL), settings=alone) == ""
 
 
-def test_reseeding_while_a_member_denies_the_probes_is_a_violation() -> None:
+def test_oracle_rejects_a_reseed_while_a_member_answers_probes_with_an_auth_error() -> None:
     """That member may have a leader."""
     probe = c.ProbeMember(member="etcd-3", client_url="")
     refusal = e.CommandFailed(command=probe, reason="etcdserver: user name is empty")
@@ -546,7 +548,7 @@ def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
 NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
-def test_a_late_report_of_a_stopped_etcd_does_not_make_the_reseeded_cluster_unhealthy() -> None:
+def test_oracle_ignores_stale_reports_of_stopped_members_once_the_reseed_is_over() -> None:
     """Two of three members report a hold, which rules out commits unless that reseed is over."""
     for generation, says in ((1, NOT_COMMITTING), (2, "")):
         model = make.model(evolve(make.SERVED, generation=generation), phase="healthy")
@@ -563,7 +565,7 @@ def test_a_late_report_of_a_stopped_etcd_does_not_make_the_reseeded_cluster_unhe
         ("reconfiguring", False, "reconfiguring with 1 of 1 members lost"),
     ],
 )
-def test_an_external_member_is_a_survivor_only_if_it_received_data(
+def test_oracle_counts_a_learner_outside_mesos_as_a_survivor_only_if_it_received_data(
     phase: str, joined: bool, says: str
 ) -> None:
     """The only voter is gone.  The external member's disk decides whether the cluster is lost."""
@@ -580,7 +582,7 @@ def test_an_external_member_is_a_survivor_only_if_it_received_data(
 
 @pytest.mark.parametrize("replaced", [True, False])
 @pytest.mark.parametrize("outdated", [True, False])
-def test_availability_may_be_reported_unknown_only_if_a_fault_made_the_record_outdated(
+def test_oracle_allows_unknown_availability_only_if_a_fault_made_scheduler_state_stale(
     replaced: bool, outdated: bool
 ) -> None:
     fault = [f.RecordReplaced(record=make.SERVED)] if replaced else []

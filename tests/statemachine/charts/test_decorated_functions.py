@@ -56,20 +56,20 @@ def second_argument(action):
 @pytest.mark.parametrize(
     "action", [untyped, typed, named_event, of_another_type, of_an_unknown_type, with_an_option]
 )
-def test_a_decorator_supplies_the_second_argument(decorator, action):
+def test_an_action_gets_its_decorators_positional_argument_instead_of_the_event(decorator, action):
     assert second_argument(decorator(action)) == "supplied"
     assert second_argument(passes_all_on(decorator(action))) == "supplied"
     assert second_argument(partial(decorator(action))) == "supplied"
 
 
-def test_a_decorator_supplies_the_second_argument_by_name():
+def test_an_action_gets_its_decorators_keyword_argument_instead_of_the_event():
     action = wraps(typed)(lambda *arguments: typed(*arguments, value="supplied"))
     assert second_argument(action) == "supplied"
 
 
 @pytest.mark.parametrize("decorator", [passes_on, passes_all_on])
 @pytest.mark.parametrize("action", [untyped, typed, named_event, with_an_option])
-def test_a_decorator_passes_the_event_on(decorator, action):
+def test_an_action_gets_the_event_through_a_pass_through_decorator(decorator, action):
     assert second_argument(decorator(action)) == Pressed()
 
 
@@ -79,6 +79,6 @@ def test_the_event_type_is_checked_behind_a_decorator(decorator):
         controller.variant(ring=decorator(typed))
 
 
-def test_a_type_error_in_the_function_is_not_hidden():
+def test_a_type_error_raised_inside_a_decorated_action_propagates():
     with pytest.raises(TypeError, match=r"^untyped\(\) missing"):
         second_argument(passes_all_on(lambda _context, event: untyped(event)))

@@ -93,7 +93,7 @@ test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
 """
 
 
-def test_the_example_resumes_after_kill_9_without_fencing_again(tmp_path):
+def test_failover_example_does_not_fence_the_primary_again_after_sigkill_and_restart(tmp_path):
     """In production: the primary is silent, and the process dies between fencing and promoting."""
     chart, code, *_, production, _ = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
     (tmp_path / "failover.yaml").write_text(chart)
@@ -165,7 +165,7 @@ TRAPS = {
 }
 
 
-def test_an_observation_that_does_not_complete_its_command_is_reported(run):
+def test_a_response_event_that_leaves_its_command_pending_fails_the_random_test(run):
     """The command would stay in progress forever, and never be requested again."""
     seen = [
         ("  fence_done:", "  seen: x\n  fence_done:"),
@@ -183,7 +183,7 @@ def test_an_observation_that_does_not_complete_its_command_is_reported(run):
 
 
 @pytest.mark.parametrize(("planted", "said"), TRAPS.values(), ids=TRAPS)
-def test_each_planted_mistake_is_found(run, planted, said):
+def test_random_testing_finds_each_deliberate_bug_in_the_documented_example(run, planted, said):
     example = run(*planted, only=1)
     world = faulty_world(
         example["controller"],

@@ -146,7 +146,9 @@ def test_threads_may_share_a_chart() -> None:
 
 
 @pytest.mark.parametrize("name", ["planned", "reviewed"])
-def test_events_named_planned_or_reviewed_are_not_automatic(name: str) -> None:
+def test_an_event_with_the_legacy_name_of_an_automatic_step_does_not_fire_by_itself(
+    name: str,
+) -> None:
     """Charts of the first release use these names for the steps that follow every event."""
     actions = dict.fromkeys(("note", "greet"), lambda context: context)
     door = parse(TEXT.replace("pushed", name), "door.yaml")
@@ -191,7 +193,7 @@ def test_a_condition_is_evaluated_only_once() -> None:
 @pytest.mark.parametrize("context", [(), ("locked",)])
 @pytest.mark.parametrize("state", definition().states)
 @pytest.mark.parametrize("event", ["pushed", "rung", "painted"])
-def test_the_exported_transitions_machine_behaves_like_the_chart(state, event, context):
+def test_a_chart_exported_to_the_transitions_library_behaves_the_same(state, event, context):
     machine = chart().machine(initial=state)
     machine.context = context
     assert type(machine) is transitions.Machine
@@ -205,6 +207,6 @@ def test_the_exported_transitions_machine_behaves_like_the_chart(state, event, c
         assert (machine.state, machine.context) == (fired.state, fired.context)
 
 
-def test_a_graph_machine_shows_the_conditions_by_name():
+def test_an_exported_diagram_labels_transitions_with_their_condition_names():
     machine = chart().machine(GraphMachine, graph_engine="mermaid", show_conditions=True)
     assert "shut --> open: pushed [free]" in machine.get_graph().draw(None)

@@ -28,7 +28,7 @@ def quiet_hours(_before, _step):
         (quiet_hours, "quiet_hours: too loud"),
     ],
 )
-def test_a_violation_in_any_form_rejects_the_step(invariant, message):
+def test_step_raises_if_an_invariant_returns_or_yields_a_violation(invariant, message):
     with pytest.raises(InvariantBroken, match=message):
         press(invariant)
 
@@ -38,7 +38,7 @@ def test_a_step_without_a_violation_is_valid(result):
     assert press(lambda *_: result).commands == (bell.Ring(),)
 
 
-def test_an_async_generator_is_rejected():
+def test_an_invariant_written_as_an_async_generator_is_rejected():
     async def never_runs(_before, _step):
         yield "too loud"
 

@@ -28,7 +28,7 @@ STAGED = [(RESEED, ReseedStage, of_a_reseed), (RESTORE, RestoreStage, of_a_resto
 
 
 @pytest.mark.parametrize(("machine", "stages", "decisions"), STAGED)
-def test_a_charts_states_and_events_match_its_stage_enum_and_decision_classes(
+def test_a_charts_states_and_events_match_those_defined_in_python(
     machine: Machine[Context], stages: type[Enum], decisions: ModuleType
 ) -> None:
     """The chart also has no other states or events."""
@@ -40,7 +40,7 @@ def test_a_charts_states_and_events_match_its_stage_enum_and_decision_classes(
     assert set(definition.events) - definition.automatic == names
 
 
-def test_the_chart_of_a_member_has_every_step_and_event() -> None:
+def test_member_lifecycle_chart_has_exactly_the_states_and_events_defined_in_python() -> None:
     """The chart also has no other states or events."""
     definition = read(MEMBER.name)
     assert set(definition.states) == {step.value for step in Step}
@@ -89,7 +89,7 @@ def test_a_learner_becomes_a_voter_only_when_it_is_seen_voting() -> None:
         advance_member(learner, "launched")
 
 
-def test_an_abandoned_removal_returns_the_member_to_its_previous_step() -> None:
+def test_an_abandoned_removal_returns_the_member_to_its_previous_state() -> None:
     """It is a voter again if it ever served.  Otherwise it is still joining."""
     served, never = member(Step.VOTER, "00000000000000ab"), member(Step.JOINING)
     for before in (served, never):

@@ -169,7 +169,7 @@ def test_an_error_names_the_file_and_line_of_the_mistake(mistake, instead_of, li
         Chart(parse(GOOD.replace(instead_of, mistake), "my/lights.yaml"), CONDITIONS, ACTIONS)
 
 
-def test_the_error_for_an_unreachable_state_mentions_dest():
+def test_the_error_for_an_unreachable_state_says_that_no_transition_leads_to_it():
     with pytest.raises(
         BadChart, match=r":8: state bright is never reached: no reachable transition .* dest"
     ):
@@ -246,7 +246,7 @@ def test_a_chart_loads_despite_the_programs_own_yaml_resolvers(monkeypatch):
     assert "dark" in parse(GOOD, ORIGIN).states
 
 
-def test_the_source_elsewhere_matches_every_state_without_its_own_entry_for_the_event():
+def test_the_elsewhere_wildcard_matches_all_states_that_do_not_handle_the_event():
     """A new state then needs no change to that entry."""
     row = "{trigger: [pressed, struck], source: broken"
     assert parse(GOOD.replace(row, row.replace("broken", "elsewhere")), ORIGIN) == parse(
@@ -254,7 +254,7 @@ def test_the_source_elsewhere_matches_every_state_without_its_own_entry_for_the_
     )
 
 
-def test_a_function_name_that_two_modules_define_is_omitted():
+def test_function_lookup_omits_a_name_that_two_modules_define():
     """The chart could mean either."""
     lamps, lights = ModuleType("lamps"), ModuleType("lights")
     for module, names in ((lamps, "press strike"), (lights, "press ask")):
@@ -272,7 +272,7 @@ def test_a_transition_out_of_a_final_state_is_refused():
 
 
 @pytest.mark.parametrize("place", ["transitions", "automatic", "reconcile", "ignored"])
-def test_a_section_that_is_not_a_list_is_refused_by_name(place):
+def test_the_error_names_a_chart_section_that_should_be_a_list_but_is_not(place):
     lines = GOOD.splitlines()
     start = lines.index(f"{place}:")
     end = next(n for n in range(start + 1, len(lines)) if not lines[n].startswith(" "))

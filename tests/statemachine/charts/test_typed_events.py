@@ -29,7 +29,7 @@ def declaring(kind):
         "Pressed | CommandDone[Ring]",
     ],
 )
-def test_the_action_gets_its_event(kind):
+def test_an_action_that_declares_an_event_parameter_receives_the_event(kind):
     typed, model = controller.variant(ON_BOTH, count=declaring(kind)), start(None, 0.0)
     for event in (Pressed(), CommandDone(command=Ring())):
         model = typed.variant().step(model, event, 0.0).model
@@ -39,7 +39,7 @@ def test_the_action_gets_its_event(kind):
 @pytest.mark.parametrize(
     "kind", [Pressed, "Pressed", Pressed | CommandDone[Knock], Pressed | CommandFailed[Ring]]
 )
-def test_an_action_on_an_event_that_it_does_not_declare_is_refused(kind):
+def test_attaching_an_action_to_an_event_of_the_wrong_type_is_refused(kind):
     typed = controller.variant(count=declaring(kind))
     with pytest.raises(BadChart, match=r"bell.yaml:11: count would get ring_done, but declares"):
         typed.variant(ON_BOTH)
@@ -50,11 +50,11 @@ def test_an_action_that_runs_on_every_event_cannot_declare_a_single_event_type()
         controller.variant(ring=declaring(Pressed))
 
 
-def test_an_unknown_type_is_refused():
+def test_an_action_with_an_unresolvable_event_annotation_is_refused():
     with pytest.raises(BadChart, match=r"event type of count cannot be resolved.*Missing"):
         controller.variant(count=declaring("Missing"))
 
 
-def test_a_second_parameter_with_a_default_is_not_the_event():
+def test_an_action_parameter_with_a_default_value_does_not_receive_the_event():
     plain = controller.variant(count=lambda context, by=5: context.update(presses=by))
     assert plain.step(start(None, 0.0), Pressed(), 0.0).model.presses == 5

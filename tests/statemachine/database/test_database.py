@@ -107,7 +107,7 @@ def roles(servers):
 
 
 @pytest.mark.parametrize("make", [Charted, threaded])
-def test_the_replica_with_the_longest_log_takes_over(make, servers, tmp_path):
+def test_the_most_up_to_date_replica_is_promoted_when_the_primary_dies(make, servers, tmp_path):
     """The old primary follows it once it is back."""
     keeper = make(servers, tmp_path)
     until(lambda: roles(servers) == {"a": "", "b": "follows a", "c": "follows a"})

@@ -31,7 +31,7 @@ def runtime_with(ring, store, port=Coroutines, **options):
     return runtime
 
 
-def test_a_command_runs_on_the_callers_loop_after_the_save(tmp_path):
+def test_a_command_runs_on_the_callers_event_loop_after_the_state_is_saved(tmp_path):
     store, seen = RecordFile(tmp_path / "bell", Bell, [Ring]), []
 
     async def ring(_command):
@@ -140,7 +140,7 @@ def test_coroutines_that_would_never_be_awaited_are_refused_at_once():
         Runtime(controller.step, model, NoRecord()).attach(Coroutines(print, {}))
 
 
-def test_saves_do_not_wait_for_the_default_executor():
+def test_saving_state_works_while_asyncios_default_thread_pool_is_busy():
     async def main():
         loop, finish = asyncio.get_running_loop(), threading.Event()
         loop.set_default_executor(ThreadPoolExecutor(1))

@@ -145,7 +145,7 @@ def test_a_response_event_completes_only_the_command_whose_fields_match():
     assert lamps.step(step.model, Seen(lamp=3), 1.0).commands == ()
 
 
-def test_an_ambiguous_observation_leaves_no_command_stuck_in_progress():
+def test_a_response_that_fits_two_commands_leaves_neither_stuck_in_progress():
     """The observation could belong to either of two commands.  The older one fails later."""
 
     def look(context):
@@ -191,7 +191,7 @@ def test_the_outcome_of_a_command_that_is_not_in_progress_is_an_error():
         lamps.step(Room(), CommandDone(command=Switch(lamp=1)), 0.0)
 
 
-def test_a_command_may_be_generic():
+def test_a_command_class_may_inherit_from_typing_generic():
     """Both `Command` and `Generic` define a hook that runs for each subclass."""
 
     @frozen(kw_only=True)
@@ -201,7 +201,7 @@ def test_a_command_may_be_generic():
     assert Lend[str](thing="lamp") == Lend(thing="lamp")
 
 
-def test_declaring_the_ends_attribute_on_a_command_instead_of_an_event_is_refused():
+def test_a_command_class_may_not_declare_which_event_completes_it():
     """`ends` belongs on the event.  Otherwise nothing would end the command."""
     with pytest.raises(TypeError, match="write `ends = Glance` in Seen, not the other way round"):
         type("Glance", (Command,), {"ends": Seen})
@@ -217,7 +217,7 @@ def test_the_error_for_a_missing_return_names_the_action():
         controller(forgetful).step(Room(), TimerFired(), 0.0)
 
 
-def test_the_error_for_an_undecorated_model_suggests_frozen():
+def test_the_error_for_an_undecorated_model_class_suggests_the_frozen_decorator():
     """Its attributes can be read like fields, but attrs does not know them."""
 
     class Hall(Room):

@@ -110,7 +110,7 @@ def test_exactly_the_oldest_command_of_each_key_is_in_progress(how, keys, data):
     assert running == process.errors == []
 
 
-def test_a_command_that_is_no_longer_wanted_is_never_sent():
+def test_a_queued_command_is_dropped_once_the_controller_stops_requesting_it():
     process = Process()
     assert process.sends(Told(want=(A,))) == [A]
     assert process.sends(Told(want=(B,))) == process.sends(Told(want=(A,))) == []
@@ -165,7 +165,7 @@ def test_commands_are_not_queued_just_because_they_share_a_field_named_key():
     assert Process().sends(Told(emit=both)) == list(both)
 
 
-def test_an_ordered_command_that_cannot_be_saved_is_refused():
+def test_an_ordered_command_that_cannot_be_serialized_is_refused():
     @frozen
     class Upload(Command):
         order_key = "bucket"

@@ -80,7 +80,7 @@ CONTROLLER = Controller(parse(CHART, "bell.yaml"), functions=globals())
 FAILED = SaveFailed(reason="the disk is full", conflict=False)
 
 
-def test_a_command_waits_for_a_record_that_could_not_be_saved():
+def test_a_failed_state_save_is_repeated_before_the_next_command_is_sent():
     """The command's step repeats the save, although it does not change the record."""
     counted = CONTROLLER.step(Bell(), Counted(), 0.0)
     assert counted.save.fields["people"] == 1
@@ -97,7 +97,7 @@ def test_a_failed_save_is_retried():
     assert CONTROLLER.step(failed.model, TimerFired(), 2.0).save.fields["people"] == 1
 
 
-def test_a_process_exits_even_if_its_record_cannot_be_saved():
+def test_a_process_exits_even_if_its_state_cannot_be_saved():
     """That is no worse than a crash."""
     left = CONTROLLER.step(Bell(), Broken(), 0.0)
     assert (left.save is None, left.commands) == (False, (Exit(status=3),))
@@ -252,7 +252,7 @@ def test_ordinary_types_are_loaded_unchanged(kind, data):
         (float | None, -math.inf),
     ],
 )
-def test_other_supported_types_are_loaded_unchanged(kind, value):
+def test_less_common_field_types_survive_a_save_and_load_unchanged(kind, value):
     assert reloaded(kind, value) == value
 
 
@@ -260,13 +260,13 @@ def test_other_supported_types_are_loaded_unchanged(kind, value):
     ("kind", "data"),
     [(int, "1"), (int, 1.5), (str, None), (bool, "no"), (set[str], "abc"), (Party, []), (Seat, 1)],
 )
-def test_a_stored_value_of_another_type_is_not_converted(kind, data):
+def test_loading_fails_if_a_stored_value_has_the_wrong_type(kind, data):
     text = json.dumps({"state": "quiet", "fields": {"value": data}, "under_way": []})
     with pytest.raises(RecordUnreadable, match="value: "):
         RecordText(model_with(kind)).read(text)
 
 
-def test_closing_twice_leaves_other_files_open(tmp_path):
+def test_closing_the_state_file_twice_does_not_close_an_unrelated_file_descriptor(tmp_path):
     opened = store(tmp_path / "bell")
     opened.close()
     other = os.open(tmp_path, os.O_RDONLY)  # it gets the number that the lock had
@@ -275,7 +275,7 @@ def test_closing_twice_leaves_other_files_open(tmp_path):
     os.close(other)
 
 
-def test_a_model_with_slots_is_updated_and_resumed():
+def test_a_model_class_with_slots_can_be_updated_saved_and_reloaded():
     @frozen(kw_only=True)
     class Slotted(Durable):
         on_record = ("people",)
@@ -378,7 +378,7 @@ def test_listing_the_saved_fields_as_a_string_instead_of_a_tuple_is_refused():
 @pytest.mark.skipif("Europe/Berlin" not in available_timezones(), reason="needs tzdata")
 @pytest.mark.parametrize("day", [(3, 29), (10, 25)], ids=["skipped", "repeated"])
 @pytest.mark.parametrize("fold", [0, 1])
-def test_the_hour_in_which_clocks_change_can_be_saved(day, fold):
+def test_a_datetime_during_a_daylight_saving_change_survives_a_save_and_load(day, fold):
     time = datetime(2026, *day, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=fold)
     assert repr(reloaded(datetime, time)) == repr(time)
 
@@ -387,7 +387,7 @@ def test_nan_can_be_saved():
     assert math.isnan(reloaded(tuple[float, ...], (math.nan,))[0])
 
 
-def test_field_types_are_checked_only_if_they_are_saved_in_the_default_format():
+def test_types_of_unsaved_or_custom_serialized_fields_are_not_checked():
     @frozen(kw_only=True)
     class Cached(Bell):
         cache: "NotImported" = None  # noqa: F821 - as under TYPE_CHECKING

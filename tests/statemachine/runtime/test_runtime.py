@@ -227,7 +227,7 @@ def test_busy_seconds_shows_how_long_the_current_event_has_taken() -> None:
     assert (seen, made.busy_seconds) == ([90.0], 0.0)
 
 
-def test_a_model_is_published_only_after_its_record_is_saved() -> None:
+def test_readers_see_a_new_state_only_after_it_is_saved() -> None:
     """Otherwise a reader could act on a state that the next process does not have."""
     shown: list[Model] = []
 
@@ -290,7 +290,7 @@ def test_the_store_is_not_written_if_a_step_requests_no_save() -> None:
         (RecordTooNew("new"), RecordUnavailable(reason="new", unreadable=True, too_new=True)),
     ],
 )
-def test_each_result_of_a_load_becomes_a_distinct_event(
+def test_controller_gets_a_distinct_event_for_each_outcome_of_loading_saved_state(
     failure: StoreError | None, expected: Event
 ) -> None:
     heard: list[Event] = []
@@ -344,7 +344,7 @@ def test_deleting_or_archiving_the_record_posts_exactly_one_outcome_event(
     assert heard == [START, expected]
 
 
-def test_a_deleted_record_is_not_saved_again() -> None:
+def test_queued_events_do_not_recreate_saved_state_after_its_deletion() -> None:
     """The deletion's outcome precedes queued events, which would make the core save."""
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:

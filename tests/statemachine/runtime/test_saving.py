@@ -115,14 +115,14 @@ def test_the_controller_never_conflicts_with_its_own_save(record):
 
 
 @pytest.mark.parametrize("kind", [Runtime, AsyncRuntime])
-def test_the_record_is_read_before_the_next_save(kind):
+def test_stored_state_is_reread_after_an_unconfirmed_save_to_avoid_a_version_conflict(kind):
     store = Store(None, ["confirmed", "written"])
     ring_once(store, kind)
     assert (store.version, store.conflicts) == (3, 0)
 
 
 @pytest.mark.parametrize("earlier", [[], ["confirmed"], ["written"]])
-def test_the_record_of_another_process_is_never_overwritten(earlier, caplog):
+def test_state_saved_by_another_process_is_never_overwritten(earlier, caplog):
     store = Store(OLD, [*earlier, "overwritten"])
     rings, conflicts = ring_once(store)
     assert (store.record, len(rings)) == (FOREIGN, earlier.count("confirmed"))
@@ -166,16 +166,14 @@ def is_conflict(uncertain, loaded):
 
 
 @ROUND_TRIPS
-def test_a_record_that_differs_only_in_its_commands_is_a_conflict(round_trip):
+def test_stored_state_that_differs_only_in_its_pending_commands_is_a_write_conflict(round_trip):
     for own, stored in product(["", "a", "b", "ab"], repeat=2):
         assert is_conflict(playing(own), round_trip(playing(stored))) == (own != stored)
 
 
 @ROUND_TRIPS
 @pytest.mark.parametrize("tune", [1j, math.nan], ids=["not JSON", "not equal to itself"])
-def test_a_reloaded_record_with_unusual_command_values_is_not_mistaken_for_a_conflict(
-    round_trip, tune
-):
+def test_unusual_values_in_saved_commands_cause_no_false_write_conflict(round_trip, tune):
     own = playing(["a", tune])
     assert not is_conflict(own, round_trip(own))
 
@@ -188,7 +186,7 @@ POLLING = bell.controller.variant(ring=lambda context: context.ask(bell.Ring(), 
 
 
 @pytest.mark.parametrize("record", [None, OLD])
-def test_fields_set_at_startup_are_saved_once_before_a_repeated_command_is_first_sent(record):
+def test_initial_state_is_saved_before_the_first_command_but_not_before_its_retry(record):
     model = evolve(bell.start(record, 0), phase="ringing", presses=42)
     loop = new_loop(POLLING.step, model)
     assert list(loop.take(TimerFired(), 0)) == [Save(model.record), bell.Ring()]
@@ -214,7 +212,7 @@ def test_a_step_that_only_waits_exits_or_loads_does_not_save_the_record(commands
     assert tuple(sending(*commands).take(TimerFired(), 0)) == commands
 
 
-def test_a_deleted_record_is_not_created_again():
+def test_sending_a_command_does_not_recreate_deleted_saved_state():
     loop = sending(bell.Ring())
     loop.handle_erase_result(DeleteRecord(), None)
     assert list(loop.take(TimerFired(), 0)) == [bell.Ring()]

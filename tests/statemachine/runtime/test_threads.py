@@ -79,7 +79,9 @@ def raising(error):
         (KeyError("planted"), CommandFailed, CommandUnknown),
     ],
 )
-def test_a_change_that_may_have_taken_effect_has_an_unknown_outcome(port, error, read, change):
+def test_a_failed_write_command_that_may_have_taken_effect_reports_an_unknown_outcome(
+    port, error, read, change
+):
     """This applies after a lost response, and after a bug in the port."""
     for kind, ended in ((Read, read), (Change, change)):
         port.submit(kind(do=raising(error)))
@@ -98,7 +100,7 @@ def test_an_adapter_that_handles_secrets_hides_the_message_of_an_unexpected_erro
     assert ("planted" in told) is not port.knows_secrets
 
 
-def test_closing_fails_queued_and_new_commands_without_running_them(port):
+def test_closing_an_adapter_fails_queued_and_new_commands_without_running_them(port):
     begun, go_on = threading.Event(), threading.Event()
     port.close_seconds = 0.0
     port.submit(Change(do=lambda: (begun.set(), go_on.wait(WITHIN))))

@@ -43,7 +43,7 @@ def test_the_canary_examples_tests_pass_only_if_its_commands_are_ordered(name, t
     assert re.search(r"rolled_back with \{.*: 10", unordered.stdout)
 
 
-def test_the_page_shows_the_real_counterexample(canary):
+def test_canary_docs_show_the_counterexample_that_exploration_really_finds(canary):
     tests = canary(UNORDERED)
     result = tests.explore(tests.controller, tests.start, environment=tests.Balancers)
     assert (
@@ -83,12 +83,12 @@ def last_weights(folder):
     return [(folder / host).read_text().split()[-1] for host in ("lb-1", "lb-2")]
 
 
-def test_the_program_releases_a_good_version(deploy, tmp_path):
+def test_canary_example_shifts_all_traffic_to_a_good_version(deploy, tmp_path):
     assert deploy().wait(120) == 0
     assert last_weights(tmp_path) == ["100", "100"]
 
 
-def test_a_rollback_waits_for_the_commands_of_a_killed_process(deploy, tmp_path):
+def test_canary_rollback_waits_for_traffic_shifts_that_a_killed_process_started(deploy, tmp_path):
     (tmp_path / "hold-10").touch()
     first = deploy()
     until(lambda: len(list(tmp_path.glob("started-*-10"))) == 2)

@@ -109,7 +109,7 @@ def test_a_transition_marked_late_may_be_triggered_by_a_stale_commands_outcome(f
     assert finding(*failover("check_done", entry), seconds=0, faults=0) == ""
 
 
-def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
+def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ended(canary, defaults):
     tests = canary(("context.wake_by(context.model.watch_until)", "context"))
 
     class Undisturbed(faulty_world(tests.controller, tests.start, settled=lambda _: False)):
@@ -131,12 +131,14 @@ def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
         (("assert set(self", "return set(self"), "must use `assert`"),
     ],
 )
-def test_an_environment_that_would_check_nothing_is_refused(planted, said, canary):
+def test_a_wrongly_written_test_environment_fails_with_a_hint_on_how_to_fix_it(
+    planted, said, canary
+):
     with pytest.raises((TypeError, AssertionError), match=said):
         canary(planted).test_every_order()
 
 
-def test_a_controller_may_exit_once_it_has_settled(finding):
+def test_tools_accept_a_controllers_exit_only_after_its_work_is_done(finding):
     class Patient(Visitor):
         def settled(self, model):
             return model.phase != "ringing"
@@ -148,7 +150,7 @@ def test_a_controller_may_exit_once_it_has_settled(finding):
     assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
 
 
-def test_the_environments_check_also_sees_states_whose_command_completes_instantly(finding):
+def test_user_checks_also_run_in_states_whose_command_completes_instantly(finding):
     class Strict(Visitor):
         instant = (bell.Ring,)
 
@@ -158,7 +160,7 @@ def test_the_environments_check_also_sees_states_whose_command_completes_instant
     assert "it rings" in finding(bell.controller, bell.start, Strict, faults=0)
 
 
-def test_a_queued_command_belongs_to_the_state_that_requested_it(finding):
+def test_tools_attribute_a_queued_command_to_the_state_that_requested_it(finding):
     """Knock waits for Ring's key, so it is sent only in the next state."""
 
     class Knock(Command):

@@ -14,7 +14,7 @@ def explored(variant=controller, **options):
     return explore(variant, start, [Pressed()], lambda bell: bell.phase != "ringing", **options)
 
 
-def test_a_complete_search_states_its_bounds():
+def test_a_complete_exploration_reports_its_state_count_and_fault_limit():
     result = explored(faults=0)
     assert result
     assert str(result).splitlines() == [
@@ -30,7 +30,7 @@ def test_states_that_were_never_reached_are_named():
     assert "Never reached: ringing, rung." in str(result)
 
 
-def test_an_incomplete_search_does_not_pass():
+def test_exploration_fails_if_it_stops_at_its_state_limit():
     polling = controller.variant(rest=lambda context: context.wake_by(context.now + 1))
     result = explored(polling, max_states=100)
     assert (bool(result), result.complete, result.counterexample) == (False, False, None)
@@ -39,7 +39,7 @@ def test_an_incomplete_search_does_not_pass():
     assert result
 
 
-def test_a_crash_between_a_save_and_its_command_is_tried():
+def test_exploration_tries_a_crash_between_saving_state_and_sending_a_command():
     forgetful = controller.variant(count=lambda context: ring(count(context)), ring=rest)
     assert explored(forgetful, faults=0)
     found = explored(forgetful, seconds=0).counterexample
@@ -48,13 +48,13 @@ def test_a_crash_between_a_save_and_its_command_is_tried():
     assert str(found.error) == "waits forever while ringing"
 
 
-def test_a_controller_that_polls_forever_is_found_beyond_the_time_limit():
+def test_exploration_with_a_time_limit_still_reports_a_controller_that_polls_forever():
     stuck = controller.variant(ring=lambda context: context.wake_by(context.now + 1))
     assert "does not settle: still ringing" in str(explored(stuck, seconds=2))
 
 
 @pytest.mark.parametrize("faults", [0, 1, 2])
-def test_each_fault_can_repeat_a_command_once(faults):
+def test_exploration_repeats_a_command_at_most_once_per_allowed_fault(faults):
     counts = set()
 
     class Door(Environment):
@@ -68,7 +68,7 @@ def test_each_fault_can_repeat_a_command_once(faults):
     assert max(counts) == faults + 1
 
 
-def test_a_command_can_take_effect_after_its_retry():
+def test_exploration_tries_a_delayed_command_that_takes_effect_after_its_retry():
     class Door(Environment):
         finished = False
 
@@ -82,7 +82,7 @@ def test_a_command_can_take_effect_after_its_retry():
     assert "the earlier Ring() takes effect after all" in found.steps[-1]
 
 
-def test_every_order_is_tried_even_if_only_a_nested_object_differs():
+def test_exploration_tries_all_event_orders_even_if_only_a_nested_object_differs():
     orders = set()
 
     class Letters(Environment):
@@ -106,7 +106,7 @@ def test_every_order_is_tried_even_if_only_a_nested_object_differs():
     }
 
 
-def test_an_unsaved_field_that_is_changed_in_place_is_reported():
+def test_exploration_reports_an_action_that_mutates_an_unsaved_field_in_place():
     impure = controller.variant(
         count=lambda context: context.update(unsaved=[]),
         rest=lambda context: context.model.unsaved.append(1) or context,

@@ -56,12 +56,12 @@ class File(Environment):
         return self.lines == 1
 
 
-def test_a_crash_can_follow_the_effect_of_a_local_command():
+def test_exploration_tries_a_crash_right_after_a_local_command_takes_effect():
     assert explore(APPENDER, start, environment=File, crashes=False)
     assert "appended twice" in str(explore(APPENDER, start, environment=File))
 
 
-def test_a_state_beyond_the_time_limit_is_unreached():
+def test_exploration_reports_a_state_beyond_its_time_limit_as_unreached():
     assert explore(APPENDER, start, environment=File, seconds=0).unreached == ("done",)
 
 

@@ -23,7 +23,7 @@ class House(Trial):
     machines = ("door",)
 
 
-def test_a_save_can_take_effect_without_a_confirmation(finding):
+def test_tools_inject_a_save_that_is_written_but_reported_as_failed(finding):
     class Disk(Visitor):
         written = False
 
@@ -41,7 +41,7 @@ def test_a_save_can_take_effect_without_a_confirmation(finding):
     assert "written but not confirmed" in finding(bell.controller, bell.start, Disk)
 
 
-def test_a_restart_can_take_minutes(finding):
+def test_tools_inject_a_five_minute_delay_before_a_controller_restarts(finding):
     def start(record, now):
         if record and record.state == "ringing":
             assert round(now - record.fields["presses"]) not in (300, 301), "five minutes later"
@@ -51,7 +51,7 @@ def test_a_restart_can_take_minutes(finding):
     assert "five minutes later" in finding(timed, start, Visitor)
 
 
-def test_each_tester_reports_what_it_never_reached(defaults, caplog):
+def test_each_test_tool_reports_untested_transitions_and_command_outcomes(defaults, caplog):
     class Wired(Visitor):
         local = (bell.Ring,)
 
@@ -74,7 +74,7 @@ def test_each_tester_reports_what_it_never_reached(defaults, caplog):
     ]
 
 
-def test_a_test_that_reaches_everything_logs_nothing(caplog):
+def test_exploration_with_full_coverage_logs_no_warning(caplog):
     assert explore(bell.controller, bell.start, [bell.Pressed()] * 2)
     assert caplog.messages == []
 
@@ -125,7 +125,7 @@ def test_the_controller_is_never_restarted_if_the_hypothesis_crash_rules_are_dis
     run_state_machine_as_test(Immortal, settings=settings(defaults, max_examples=10))
 
 
-def test_each_short_run_resets_the_test_worlds_attributes_to_their_class_defaults():
+def test_custom_test_attributes_are_reset_between_random_runs():
     counts = []
 
     class Counting(faulty_world(bell.controller, bell.start)):

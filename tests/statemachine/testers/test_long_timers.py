@@ -57,7 +57,7 @@ class Busy(Environment):
     ],
     ids=["monthly timer", "daily timer", "endless outside events"],
 )
-def test_a_correct_controller_renews_in_every_run(attributes):
+def test_a_month_long_renewal_timer_fires_repeatedly_in_every_simulated_run(attributes):
     for seed in SEEDS:
         world = trial(**attributes)(seed)
         world.go()
@@ -90,7 +90,7 @@ def test_a_controller_that_gets_regular_events_needs_no_timer():
     Ticking().go()
 
 
-def test_an_oracle_sees_a_timer_that_is_too_late():
+def test_a_custom_oracle_catches_a_renewal_timer_that_is_set_too_late():
     late = controller.variant(sleep=lambda context: context.wake_by(2 * context.model.renew_at))
     with pytest.raises(Violation, match="never_expires"):
         simulate(trial(controller=late), [0])
@@ -103,7 +103,7 @@ def test_simulate_finds_a_bug_that_needs_a_fault_during_a_renewal(faults):
         simulate(trial(controller=NEVER_RETRIES, faults=faults), SEEDS)
 
 
-def test_time_spent_waiting_for_a_timer_counts_towards_the_deadline_to_settle():
+def test_simulation_fails_if_a_timer_delays_completion_beyond_the_deadline():
     def renewed_twice(world):
         return world.model.serial >= 2
 

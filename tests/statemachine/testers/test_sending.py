@@ -17,7 +17,7 @@ class House(Trial):
         return self.model.phase != "ringing"
 
 
-def test_each_request_is_counted_exactly_once_despite_crashes():
+def test_simulation_delivers_each_request_exactly_once_despite_controller_crashes():
     class Visited(House):
         def begin(self):
             for seconds in (0, 1, 2, 5, 30, 5000):
@@ -29,7 +29,7 @@ def test_each_request_is_counted_exactly_once_despite_crashes():
     assert simulate(Visited, range(300)) == ()
 
 
-def test_simulate_warns_of_runs_that_did_nothing_because_their_input_event_was_lost():
+def test_simulation_warns_of_exactly_those_runs_in_which_no_command_was_executed():
     rung = set()
 
     class Posted(House):
@@ -45,6 +45,6 @@ def test_simulate_warns_of_runs_that_did_nothing_because_their_input_event_was_l
     assert set(idle) == set(range(200)) - rung
 
 
-def test_runs_without_any_event_are_reported():
+def test_simulation_warns_if_the_controller_never_receives_an_event():
     with pytest.warns(IdleRuns, match="3 of 3 runs did nothing.*no command was sent"):
         assert simulate(House, range(3)) == (0, 1, 2)

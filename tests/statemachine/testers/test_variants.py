@@ -84,7 +84,7 @@ def test_a_manually_driven_simulation_stops_at_a_broken_invariant():
     assert violation(world.run, 10).oracle == "it_raises"
 
 
-def test_a_controller_without_replaced_actions_stops_at_the_first_broken_invariant():
+def test_simulation_of_an_unmodified_controller_stops_at_the_first_broken_invariant():
     class Original(Careless):
         controller = checked(count=bell.rest)
 

@@ -50,7 +50,7 @@ def test_callbacks_run_in_the_order_of_their_due_times() -> None:
     assert [clock.step(), clock.step()] == [True, False]
 
 
-def test_an_endless_loop_of_callbacks_raises_runaway() -> None:
+def test_clock_raises_an_error_on_an_endless_loop_of_callbacks() -> None:
     clock = Clock()
 
     def again() -> None:

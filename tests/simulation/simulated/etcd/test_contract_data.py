@@ -66,7 +66,9 @@ def test_a_member_without_data_cannot_join_absent_peers_or_rejoin_its_cluster(
     assert cluster.logged(follower, "Was the raft log corrupted, truncated, or lost?")
 
 
-def test_a_restore_under_a_new_token_is_another_cluster(cluster: Cluster) -> None:
+def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluster(
+    cluster: Cluster,
+) -> None:
     """The new cluster has one member and the same data, and no old member can join it."""
     bootstrap(cluster, 3)
     assert cluster.put(0, "a") == 2

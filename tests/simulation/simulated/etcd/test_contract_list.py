@@ -104,7 +104,9 @@ def add_learner(cluster: Cluster, asked: int, number: int) -> None:
     until(cluster, added)
 
 
-def test_changes_need_connected_voters_and_removed_members_cannot_return(cluster: Cluster) -> None:
+def test_membership_changes_need_connected_voters_and_removed_members_cannot_rejoin(
+    cluster: Cluster,
+) -> None:
     began = time.monotonic()
     bootstrap(cluster, 5)
     unhealthy = Outcome.REFUSED, "etcdserver: unhealthy cluster"
@@ -162,7 +164,9 @@ def test_changes_need_connected_voters_and_removed_members_cannot_return(cluster
     assert error(cluster.add(leader, 7)) == unhealthy
 
 
-def test_the_last_voter_may_forget_a_removal(cluster: Cluster) -> None:
+def test_member_killed_right_after_removing_its_only_peer_hangs_on_restart(
+    cluster: Cluster,
+) -> None:
     """One of two members is removed, and the other gets SIGKILL.
 
     The commit index reaches the disk only with the next entry.  Without one, the restarted member

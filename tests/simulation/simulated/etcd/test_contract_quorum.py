@@ -97,7 +97,7 @@ def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) 
     assert cluster.progress(0) is None
 
 
-def test_a_paused_leader_is_replaced_and_follows(cluster: Cluster) -> None:
+def test_a_frozen_leader_is_replaced_and_resumes_as_a_follower(cluster: Cluster) -> None:
     """SIGSTOP looks like a partition.  After SIGCONT the old leader learns of the new one."""
     bootstrap(cluster, 3)
     old = leader_of(cluster, range(3))

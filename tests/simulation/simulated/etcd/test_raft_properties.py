@@ -23,7 +23,7 @@ SCHEDULES = int(os.environ.get("ETCD_MESOS_RAFT_SCHEDULES", "200"))
 
 
 @pytest.mark.parametrize("batch", range(10))
-def test_random_schedules_keep_rafts_safety_properties(batch: int) -> None:
+def test_rafts_safety_properties_hold_under_random_faults(batch: int) -> None:
     """Election safety, log matching, leader completeness, state machine safety, and no
     acknowledged write is lost, whatever is killed, paused, cut, stalled or reconfigured."""
     for seed in range(batch, SCHEDULES, 10):
@@ -73,7 +73,7 @@ def test_votes_and_entries_are_on_disk_before_they_are_acknowledged(
     assert counted["appends"] > 1000
 
 
-def test_schedules_produce_many_elections_membership_changes_and_writes() -> None:
+def test_random_fault_runs_produce_many_elections_membership_changes_and_writes() -> None:
     elections = changes = acknowledged = 0
     for seed in range(20):
         schedule = Schedule(seed)

@@ -150,7 +150,7 @@ def test_an_idle_leader_whose_disk_stalls_stays_the_leader() -> None:
     assert leader_and_followers(world)[0] == leader
 
 
-def test_without_pre_vote_a_returning_member_deposes_the_leader() -> None:
+def test_without_pre_vote_a_member_back_from_a_partition_forces_a_new_election() -> None:
     """The member returns with a higher term.  etcd 3.4 has no pre-vote by default."""
     for pre_vote, deposed in ((False, True), (True, False)):
         world = World()
@@ -166,7 +166,7 @@ def test_without_pre_vote_a_returning_member_deposes_the_leader() -> None:
         assert (now.raft.term > term) is deposed
 
 
-def test_a_member_removed_during_a_partition_exits_only_after_it_heals() -> None:
+def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heals() -> None:
     world = World()
     world.bootstrap(3)
     world.run(6.0)
@@ -285,7 +285,7 @@ def test_a_restore_bumps_revisions_only_if_the_version_supports_it() -> None:
         restored(snapshot, "3.4.23", bump_revision=1000)
 
 
-def test_a_member_that_joins_by_snapshot_serves_late() -> None:
+def test_a_member_that_joins_by_raft_snapshot_often_serves_clients_only_after_a_delay() -> None:
     """Its published attributes arrive inside the snapshot, so it publishes again after a timeout.
 
     Meanwhile it is listed by name and votes.  That took 7 s with real etcd 3.4.23 and 3.5.30.
@@ -321,7 +321,7 @@ def test_a_leader_that_removes_its_only_peer_serves_alone_at_once() -> None:
     assert world.ask(world.client.prove_progress, url(leader)) is None
 
 
-def test_a_progress_probe_makes_a_removal_durable() -> None:
+def test_a_member_removal_survives_sigkill_only_once_another_raft_entry_is_committed() -> None:
     """The commit index reaches the disk only with the next entry.
 
     So if the last voter of two gets SIGKILL right after a removal, it forgets the removal unless
@@ -342,7 +342,7 @@ def test_a_progress_probe_makes_a_removal_durable() -> None:
         assert again.ready is probed
 
 
-def test_an_add_is_accepted_until_the_leader_notices_a_killed_member() -> None:
+def test_member_add_succeeds_until_the_leader_notices_that_a_follower_is_dead() -> None:
     for pause, passes in ((0.0, True), (0.1, False)):
         world = World()
         world.bootstrap(3)

@@ -93,7 +93,7 @@ class Trouble:
 
 
 @pytest.mark.parametrize("seed", [*range(12), 148, 249])
-def test_any_sequence_of_faults_leaves_a_mesos_that_could_exist(seed: int) -> None:
+def test_simulated_mesos_stays_consistent_under_random_faults(seed: int) -> None:
     world = MinimalWorld(seed)
     world.until("healthy", within=60.0)
     trouble = Trouble(world, seed)

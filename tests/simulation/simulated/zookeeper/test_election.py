@@ -106,7 +106,7 @@ def test_a_partitioned_leader_loses_leadership_before_the_standby_gains_it() -> 
     assert first.heard() == [LeaderSeen]
 
 
-def test_a_short_partition_only_suspends_the_leader() -> None:
+def test_the_leading_scheduler_regains_leadership_after_a_short_partition() -> None:
     stand, first, second = two()
     stand.network.cut(first.host, ADDRESS[0])
     stand.run(SESSION * 0.6)
