@@ -263,7 +263,10 @@ class Trial(VirtualWorld):
         return latest if due is None else min(due, latest)
 
     def _require_settling(self, since: str) -> None:
-        """Wait until the controller has settled.  Raises Violation after `settles_within`."""
+        """Wait until the controller has settled.  Raises Violation after `settles_within`.
+
+        `since` names the start of the wait for the message, such as "the last fault".
+        """
         self.run(POLL_SECONDS)  # a process that was paused still has events in its queue
         self._wait(self._is_finished, self.settles_within)
         if self._has_settled():
@@ -298,6 +301,7 @@ class Trial(VirtualWorld):
         return self.model is not None and self.settled()
 
     def _wait(self, condition: Callable[[], bool], timeout: float) -> None:
+        """Advance the clock until `condition` holds, or `timeout` seconds have passed."""
         until = self.clock.now + timeout
         while not condition() and self.clock.now <= until:
             # Cross idle time in several steps, because the condition may read the clock.
@@ -315,6 +319,7 @@ class _OutsideEvents:
     """Calls the environment's `@happens` methods, at random times and after changes of state."""
 
     def __init__(self, world: Trial, random: Random, omitted_share: float) -> None:
+        """Start the events.  This run omits each `@happens` method with chance `omitted_share`."""
         self._world = world
         self._program = world.program
         self._random = random

@@ -62,7 +62,10 @@ class World(VirtualWorld):
         *,
         oracles: bool = True,
     ) -> None:
-        """Build the world.  `write` receives the trace.  `oracles=False` disables all oracles."""
+        """Build the world around `cores`, the code under test, which is by default the real one.
+
+        `write` receives the trace.  `oracles=False` disables all invariant checks.
+        """
         super().__init__(options.seed, write)
         self.options = options
         self.cores = cores or real_cores()
@@ -173,6 +176,7 @@ class World(VirtualWorld):
     def restart_schedulers(self, **flags: Any) -> None:
         """Kill all schedulers.  Their supervisors start the next ones with these settings."""
         self.settings = evolve(self.settings, **flags)
+        # Tell the oracles what the new flags permit.
         self.ledger.settings = evolve(
             self.ledger.settings, reseed_policy=self.settings.reseed_policy
         )

@@ -53,6 +53,7 @@ class Clock:
 
     def __init__(self) -> None:
         self.now = 0.0
+        # A heap of (due time, sequence number, timer).  The number keeps ties in order.
         self._queue: list[tuple[float, int, Timer]] = []
         self._sequence = 0
 

@@ -274,6 +274,7 @@ class CoreHost(Generic[M, R]):
             self._unblock()
 
     def _unblock(self) -> None:
+        """Resume the event loop, which was waiting for the record store."""
         self._awaiting_store = False
         self._schedule_loop()
 

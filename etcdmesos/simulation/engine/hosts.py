@@ -259,6 +259,7 @@ class Supervised(Generic[M, R]):
         self._saves_until_crash: int | None = None
         self._crash_delay: float | None = None
         self._steps_before = 0
+        # The current virtual second and the steps taken in it, to detect an endless loop.
         self._steps_in_second = (0, 0)
 
     def _create_process(self, clock: ProcessClock) -> CoreHost[M, R]:

@@ -116,6 +116,7 @@ class Network:
         self.on_change: list[Callable[[], None]] = []
         """The hooks to call when links are cut or healed, or an endpoint goes down or up."""
         self._down: dict[str, bool] = {}
+        # Links are (source, target).  A retransmission is (expiry time, function, arguments).
         self._cut: dict[tuple[str, str], bool] = {}
         self._slow: dict[tuple[str, str], float] = {}
         self._retransmissions: dict[

@@ -190,6 +190,7 @@ class Program(Supervised[Any, Any]):
         self._world.clock.call_after(after, self._deliver_request, event)
 
     def _deliver_request(self, event: Event) -> None:
+        """Deliver `event`, and keep it for redelivery until its result is saved."""
         self._requests.append(event)
         super().post(event)
 
@@ -296,6 +297,7 @@ class Program(Supervised[Any, Any]):
                 check(self.environment, self.model)
 
     def _on_command_sent(self, command: Command) -> None:
+        """Track `command` as pending, with the state that requested it, to check its outcome."""
         self._has_sent = True
         others = (entry for entry in self._pending_commands if entry[0] != command)
         self._pending_commands = [*others, (command, requested_in(self.model, command))]

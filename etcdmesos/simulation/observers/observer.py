@@ -149,7 +149,7 @@ class Observer:
     def _observe_executor_step(
         self, task_id: str, event: Event, before: Model, step: Step[Model, ExecutorRecord]
     ) -> None:
-        """Update the executor's view, and report its phase changes, exit and status updates."""
+        """Report an executor step's phase change, exit and status updates to trace and oracles."""
         view = self._executors.get(before.settings.sandbox)
         if view is None:
             view = self._executors[before.settings.sandbox] = _ExecutorView(task_id, step.model)

@@ -162,6 +162,7 @@ def zone_of_the_wrong_offer() -> Cores:
 
 
 def _ignore(context: Context) -> Context:
+    """Change nothing.  A planted bug uses this to disable one of the scheduler's actions."""
     return context
 
 
@@ -274,8 +275,8 @@ def gives_the_next_one_what_was_given_up() -> Cores:
 
 
 def _launch_with_flag_settings(when: Callable[[Rollout], bool]) -> Cores:
-    """Return controllers that launch with the flags' settings during a rollout that matches
-    `when`."""
+    """Return buggy controllers that launch members with the command line's settings, instead of
+    those that the rollout requires, while `when(rollout)` is true."""
 
     def wrap_action(name: str) -> Action:
         def plan(context: Context) -> Context:

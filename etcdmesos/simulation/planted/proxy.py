@@ -30,6 +30,7 @@ def believes_a_scheduler_without_a_record() -> Cores:
 
     class Buggy(Finder):
         def _believes(self, *_: Any, **__: Any) -> bool:
+            """Trust every scheduler, which is the deliberate bug."""
             return True
 
     return evolve(real_cores(), finder=Buggy)
@@ -42,6 +43,7 @@ def follows_only_the_scheduler() -> Cores:
 
     class Buggy(Finder):
         def _infer_current_cluster(self, *args: Any, **kwargs: Any) -> None:
+            """Keep the first cluster that was found, which is the deliberate bug."""
             if self._found is None:
                 super()._infer_current_cluster(*args, **kwargs)
 

@@ -60,7 +60,10 @@ _registered: dict[str, PlantedBug] = {}
 
 
 def planted(*oracles: str) -> Callable[[Callable[[], Cores]], Callable[[], Cores]]:
-    """Register a function that returns controllers with a bug, which its docstring describes."""
+    """Register a function that returns controllers with a bug, which its docstring describes.
+
+    `oracles` names the invariant checks that are expected to detect the bug.
+    """
 
     def register(function: Callable[[], Cores]) -> Callable[[], Cores]:
         name = function.__name__

@@ -187,6 +187,7 @@ def _with_member_readmitted(
     record = result.model.record
     saved = result.save is not None
     members = (*record.members, evolve(returned, step=Step.VOTER))
+    # Each save increments the sequence number.  Do that here unless the step already saves.
     record = evolve(record, members=members, sequence=record.sequence + (not saved))
     return evolve(result, model=evolve(result.model, record=record), save=record)
 

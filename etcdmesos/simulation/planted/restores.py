@@ -34,8 +34,11 @@ from etcdmesos.simulation.planted.registry import (
 
 
 def _with_changed_result(name: str, change: Callable[[Context, Context], Context]) -> Cores:
-    """Return controllers that apply `change(before, result)` when action `name` edits the
-    record."""
+    """Return controllers in which `change(before, result)` falsifies the result of the scheduler
+    action `name`.
+
+    Results that leave the record unchanged are passed through.
+    """
 
     def action(context: Context) -> Context:
         result = ACTIONS[name](context)

@@ -71,6 +71,7 @@ class Workload:
     """A client that writes now and then."""
 
     def __init__(self, world: World, pause: float) -> None:
+        """Start writing, with an average of `pause` seconds between two writes."""
         self.avoided: set[str] = set()
         """Client URLs to which no write is sent."""
         self.sent = 0
@@ -193,18 +194,18 @@ class Operator:
         self._polls_record = False
 
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
-        """Run `etcdctl member add` for a member that is never started."""
+        """Run `etcdctl member add` against the etcd `through`.  The new member never starts."""
         self.changed.add(peer_url)
         url = through.options.client_url
         self._client.add_member(url, (peer_url,), _ignore_result, learner=learner)
 
     def remove(self, through: EtcdProcess, member: int) -> None:
-        """Run `etcdctl member remove`."""
+        """Run `etcdctl member remove` for the ID `member` against the etcd `through`."""
         self.changed.add(hexadecimal(member))
         self._client.remove_member(through.options.client_url, hexadecimal(member), _ignore_result)
 
     def reseed(self, member: str = "") -> None:
-        """Send `POST /reseed`."""
+        """Send `POST /reseed` to use the data of `member`.  By default, the scheduler chooses."""
         self._request_number += 1
         self._world.scheduler.post(ReseedAsked(number=self._request_number, member=member))
 

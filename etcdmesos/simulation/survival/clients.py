@@ -68,11 +68,13 @@ class Client:
         self._etcd.put(member.options.client_url, key, on_response)
 
     def _retry(self, sent_at: float) -> None:
+        """Schedule another write after a failure.  The first failed write starts an outage."""
         if self.failing_since is None:
             self.failing_since = sent_at
         self._next_write = self._world.clock.call_after(RETRY_DELAY, self._write)
 
     def _succeed(self, key: str, cluster_id: int) -> None:
+        """Record an acknowledged write, end any outage, and schedule the next write."""
         clock = self._world.clock
         self.acknowledged.add(key)
         self.served_by.append((clock.now, cluster_id))

@@ -75,6 +75,7 @@ def measure(
 
 class _Experiment:
     def __init__(self, world: World, failure: str) -> None:
+        """Start a healthy cluster and a client, ready for the failure with this name."""
         self._world = world
         self._failure = FAILURES[failure]
         self._warm_up = world.random.uniform(*WARM_UP)
@@ -136,6 +137,7 @@ class _Experiment:
         return back_after if complete else math.inf
 
     def _serves(self) -> bool:
+        """Return whether the client's last completed write succeeded."""
         return self._client.failing_since is None
 
     def _is_complete(self) -> bool:

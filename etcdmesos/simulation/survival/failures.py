@@ -34,6 +34,7 @@ class Failure:
 
 
 def _kill_member(world: World) -> None:
+    """Kill a follower's container.  The leader comes first in the list."""
     member = _members(world)[-1]
     next(executor for executor in world.executors.running if executor.etcd is member).kill()
 
@@ -49,6 +50,7 @@ def _lose_leader_machine(world: World) -> None:
 
 
 def _lose_zone(world: World) -> None:
+    """Power off, for good, all agents in the zone that has most members."""
     zone_of = {agent: disk.spec.zone for agent, disk in world.mesos.disks.items()}
     [(fullest, _)] = Counter(zone_of[member.host.name] for member in _members(world)).most_common(1)
     _power_off(world, (agent for agent, zone in zone_of.items() if zone == fullest))
@@ -76,6 +78,7 @@ def _lose_all_data(world: World) -> None:
 
 
 def _cut_off_majority(world: World) -> None:
+    """Partition a majority, with a client of its own, from everything else for a while."""
     network = world.network
     network.add_endpoint(CUT_OFF_CLIENT)
     cut_off = (*_majority(world), CUT_OFF_CLIENT)

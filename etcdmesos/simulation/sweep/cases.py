@@ -115,7 +115,10 @@ def count_saves(name: str) -> int:
 def run(
     case: Case, cores: Cores | None = None, write: Callable[[str], object] | None = None
 ) -> schedule.Outcome:
-    """Run one case until the world has settled, and return the outcome.  `write` gets the trace."""
+    """Run one fault at one step of an operation, let the world recover, and return the outcome.
+
+    `cores` is the code under test, by default the real one.  `write` gets the trace.
+    """
     operation = OPERATIONS[case.operation]
     world = World(operation.options, cores, write)
 

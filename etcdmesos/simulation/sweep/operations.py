@@ -137,6 +137,7 @@ def _reopened(world: World, record: Record) -> bool:
 
 
 def _backed_up_again(world: World, record: Record) -> bool:
+    """Return whether the current cluster has a second backup, besides its initial one."""
     backups = world.operator.restorable()
     return sum(backup.cluster_id == record.cluster_id for backup in backups) > 1
 

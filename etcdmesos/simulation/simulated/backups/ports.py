@@ -260,7 +260,7 @@ class ChangeLogPort(_TargetPort):
         self.following.stop_watch()
 
     def _read_changes(self, command: ReadChanges, waited: float) -> None:
-        """Carry out ReadChanges once the member responds or its timeout has passed."""
+        """Read etcd's new writes, once the member responds or `waited` reaches the timeout."""
         process = self._process
         if self._closed:
             return

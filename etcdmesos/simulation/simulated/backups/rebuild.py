@@ -29,7 +29,7 @@ def check_and_rebuild(
 ) -> tuple[BackupChecked | BackupDamaged, Snapshot | None]:
     """Run the real backup check, and return its result and the snapshot that it built, if any.
 
-    Raises TargetFailed.
+    `recent` is the part of the change log in the scheduler's memory.  Raises TargetFailed.
     """
     assert world.storage is not None
     builder = _Builder(world.storage, repository)

@@ -309,7 +309,10 @@ class Storage:
         self.maybe_lose_response()
 
     def remove(self, file: str, *, abandoned: bool = False) -> None:
-        """Delete `file` if it exists, and report its backup's removal to the watcher."""
+        """Delete `file` if it exists, and report its backup's removal to the watcher.
+
+        `abandoned` means that an upload was aborted.  Otherwise retention deletes the backup.
+        """
         name = backup_name_of_file(file, MANIFEST_SUFFIX) or backup_name_of_file(
             file, SNAPSHOT_SUFFIX
         )

@@ -77,7 +77,7 @@ class Leadership:
         self.append(kind, data, request)
 
     def append(self, kind: Kind, data: Any, request: int) -> None:
-        """Append one entry, and replicate it."""
+        """Append and replicate one entry.  `request` is the ID of the waiting request, or 0."""
         raft = self._raft
         index = raft.log.append(Entry(raft.term, kind, data, request))
 
@@ -221,6 +221,7 @@ class Leadership:
         if raft.state.voters == (raft.id,):
             self._confirm_reads(reads, index)
             return
+        # One network round trip.
         delay = 2 * self._runtime.random.uniform(0.0002, 0.001)
         self._runtime.after(delay, self._confirm_reads, reads, index)
 

@@ -61,6 +61,7 @@ class RaftLog:
     __slots__ = ("base", "base_index", "base_term", "changed_from", "entries", "rebased")
 
     def __init__(self, base: State, base_index: int = 0, base_term: int = 0) -> None:
+        """Create an empty log after the snapshot `base`, which has this index and term."""
         self.base = base
         self.base_index = base_index
         self.base_term = base_term

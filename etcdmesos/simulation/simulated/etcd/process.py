@@ -84,6 +84,7 @@ class EtcdProcess:
         self._deferred_calls: list[tuple[Callable[..., object], Any]] = []
         self._unsent_messages: list[tuple[int, Callable[..., None], Any]] = []
         self._leaving = False
+        # When the backend's open batch began, and the last raft index flushed before it.
         self._batch_began = 0.0
         self._flushed = 0
 
@@ -240,7 +241,7 @@ class EtcdProcess:
             self.on_exit(self)
 
     def _flushed_index(self, *, flush: bool) -> int:
-        """Return the last index that the backend has written to its file."""
+        """Return the last raft index in the backend's file.  `flush` writes the open batch too."""
         applied = self.raft.state.applied
         if flush or self.clock.now - self._batch_began >= _BACKEND_FLUSH_SECONDS:
             return applied

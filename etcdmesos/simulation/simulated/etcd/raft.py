@@ -184,7 +184,10 @@ class Raft:
     def on_vote_request(
         self, sender: int, term: int, last_index: int, last_term: int, pre: bool, transfer: bool
     ) -> None:
-        """Grant, refuse or ignore a (pre-)vote."""
+        """Grant, refuse or ignore a vote, or a pre-vote if `pre` is set.
+
+        `transfer` marks a leadership transfer, which overrides the current leader's lease.
+        """
         if term < self.term:
             if pre:
                 self.runtime.send(sender, Raft.on_vote_reply, self.term, False, pre)

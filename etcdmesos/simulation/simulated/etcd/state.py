@@ -64,10 +64,12 @@ class State:
         self.revision = 1
         self.compacted = 0
         """The compaction revision.  No earlier revision can be read or watched."""
+        # The revision of each key.  Values are not simulated.
         self.keys: dict[str, int] = {}
         self.flips: frozenset[Flip] = frozenset()
         """The corrupt values.  They are in every copy of the backend, and never in the log."""
         self.db_size = _EMPTY_DB_BYTES
+        # An ordered set of (member ID, alarm name).
         self.alarms: dict[tuple[int, str], None] = {}
         self.members: dict[int, Member] = {}
         self.removed: dict[int, None] = {}

@@ -121,7 +121,7 @@ class _EtcdPort:
         return self._container.host
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`."""
+        """Start to prepare, launch or signal etcd.  The outcome is posted as an event."""
         clock = self._hosts.etcd.clock
         match command:
             case Prepare():
@@ -289,7 +289,7 @@ class _ProbePort:
         self._client = EtcdClient(hosts.etcd.network, container.host.name, PROBE_TIMEOUT)
 
     def submit(self, command: Command, /) -> None:
-        """Start the request."""
+        """Ask etcd for its status, or its peers for their member lists, and post the outcome."""
         match command:
             case ProbeMember():
                 self._client.status(
@@ -325,6 +325,7 @@ class ExecutorHost:
     """One executor's process in its container; an `ExecutorProcess`."""
 
     def __init__(self, hosts: ExecutorHosts, container: Container) -> None:
+        """Start the real executor's state machine in `container`, with simulated adapters."""
         self.container = container
         settings = Settings(
             identity=f"{container.framework_id}/{container.executor_id}/{container.sandbox}",

@@ -129,7 +129,7 @@ class ReseedPort:
         """The queue of disk jobs.  Each job yields the seconds that its next step takes."""
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`."""
+        """Start a reseed's operation in the sandbox.  Its outcome is posted as an event."""
         match command:
             case SaveSnapshot():
                 _SnapshotSave(self, command).begin()
@@ -193,6 +193,7 @@ class ReseedPort:
             self._advance_job()
 
     def _draw_duration(self, seconds: tuple[float, float]) -> float:
+        """Draw a duration from the (minimum, maximum) range `seconds`, and add one fsync."""
         return self._random.uniform(*seconds) + self._host.disk.fsync_seconds()
 
     def _raise_if_cancelled(self) -> None:
@@ -410,6 +411,7 @@ class _SnapshotSave:
         )
 
     def _on_snapshot(self, snapshot: Snapshot) -> None:
+        """Keep the snapshot, and read etcd's status again to see whether it changed meanwhile."""
         self._snapshot = snapshot
         self._port.client.status(self._command.client_url, self._or_fail(self._on_second_status))
 

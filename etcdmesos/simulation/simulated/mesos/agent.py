@@ -135,6 +135,7 @@ class Agent(agent.Agent):
         self._options = options
         self._network = channels.network
         self._disk = disk
+        # Like a real agent, this one cannot browse sandboxes of executors that exited earlier.
         self._detached = {executor.sandbox for executor in disk.completed_executors}
 
     def start(self) -> None:

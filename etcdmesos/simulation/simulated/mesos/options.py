@@ -32,6 +32,7 @@ class AgentSpec:
     def total(self) -> Resources:
         """Return all of the agent's resources."""
         amounts = {"cpus": self.cpus, "mem": self.memory, "disk": self.disk}
+        # Scalar resources are counted in thousandths, as in Mesos.
         scalars = {name: round(amount * 1000) for name, amount in amounts.items()}
         return Resources(scalars, {"ports": (self.ports,)})
 

@@ -212,6 +212,7 @@ class SchedulerPort:
         self._post = post
         self._info = info
         self._subscription: Subscription | None = None
+        # Each waiting command, with the subscription and the time at which it was submitted.
         self._queue: deque[tuple[Command, Subscription | None, float]] = deque()
         self._current_call: tuple[Command, Subscription] | None = None
         self._closed = False

@@ -146,5 +146,6 @@ class SimulatedSources:
         self.elapsed += seconds
 
     def _time_out(self, timeout: float) -> NoReturn:
+        """Add `timeout` to the simulated time spent, and fail as an unanswered request does."""
         self.elapsed += timeout
         raise Unavailable(f"{CallFailure.NO_ANSWER.value} within {timeout:g} s")

@@ -85,6 +85,7 @@ class EtcdPort:
     )
 
     def __attrs_post_init__(self) -> None:
+        """Apply the login, and create a second client for slow calls such as member changes."""
         self._client = evolve(self._client, user=self._user)
         self._long_timeout_client = evolve(self._client, timeout=CHANGE_TIMEOUT)
 

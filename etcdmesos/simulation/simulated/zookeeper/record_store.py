@@ -212,6 +212,7 @@ class Election:
         self._client.run(self._poll(), self._schedule_next_poll)
 
     def _schedule_next_poll(self, pause: float | EtcdMesosError) -> None:
+        """Poll the leader election again after `pause`, or at once if it changed meanwhile."""
         assert isinstance(pause, float)
         self._polling = False
         self._poll_timer = self._clock.call_after(0.0 if self._poll_again else pause, self._wake)
