@@ -153,7 +153,7 @@ def _gap_between(after: Mark, last: Mark, damage: str, period: Period) -> Iterat
 
 
 def _overlaps(period: Period, after: Mark, last: Mark) -> bool:
-    """Return whether `period` overlaps the part of the log above `after`, up to `last`."""
+    """Return whether `period` overlaps the change log between `after` (exclusive) and `last`."""
     too_early = period.begins_after(last.revision, last.at)
     too_late = period.ends_before(after.revision + 1, after.at)
     return not (too_early or too_late)

@@ -43,6 +43,7 @@ class Revision(NamedTuple):
     @property
     def size(self) -> int:
         """Estimate how many bytes of memory the revision takes."""
+        # Allow 200 bytes for the revision's Python objects, and 100 for those of each change.
         return 200 + sum(100 + len(change.entry) for change in self.changes)
 
     def with_ttls(self, ttls: Mapping[int, int]) -> Revision:
@@ -261,6 +262,7 @@ class _LazyRevisions(Sequence[Revision]):
     """
 
     def __init__(self, data: bytes, numbers: range, offsets: list[int]) -> None:
+        """`data` is the segment's file.  The revision `numbers[i]` begins at `offsets[i]`."""
         self._data = data
         self._numbers = numbers
         self._offsets = offsets

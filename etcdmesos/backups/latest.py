@@ -42,9 +42,10 @@ class _Candidate:
 
 
 def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
-    """Return the framework IDs whose backups may have the newest data, as hashes (`origins`).
+    """Narrow `origins` (hashes of framework IDs) to those whose backups may have the newest data.
 
-    Four rules exclude IDs, in order.  A rule that would exclude all remaining IDs is ignored.
+    Drop empty clusters, then unused test copies, then clusters that a restored one replaced, and
+    then uninstalled ones that another outlasted.  A step that would drop all of them is skipped.
     """
     if len(origins) < 2:
         return list(origins)

@@ -52,6 +52,7 @@ class LogBroken(DamagedBackup):
     """A segment is damaged or missing; `last` is the newest revision before it."""
 
     def __init__(self, name: str, fault: str, last: int, at: float) -> None:
+        """`name` is the segment's path, and `at` is the Unix time of the last good revision."""
         advice = f"the last restorable point before it is revision {last}, as of {iso_ms(at)}"
         super().__init__(name, f"{fault}; {advice}")
         self.fault = fault
@@ -85,10 +86,10 @@ class Log:
         recent: Segment | None = None,
         suspect: Sequence[SuspectLog] = (),
     ) -> None:
-        """`backups` are newest first, and `orphans` are the folders without a backup.
+        """`backups` are newest first, and `orphans` are the log folders whose backup is gone.
 
-        `recent` is the part of the log in the scheduler's memory.  Stored segments that `suspect`
-        covers are skipped.
+        `segments` reads the stored log, and `recent` is the part in the scheduler's memory.  Stored
+        segments in a `suspect` range are skipped, because they may come from a corrupt member.
         """
         self.cluster_id = cluster_id
         self.backups = backups
@@ -407,7 +408,8 @@ class Log:
         return by_time + self.by_revision(mark.revision, mark.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
-        """Return the headers of the segments that have no direct successor among `segments`."""
+        """Return the headers of the `segments` that no other continues, to check for clock
+        jumps."""
         folders = dict(segments)
         final = sorted(times.final_extents(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)

@@ -45,7 +45,10 @@ class LogFolders:
         orphans: Iterable[str],
         list_folders: Callable[[Sequence[str]], Iterable[Iterable[Extent]]],
     ) -> None:
-        """`orphans` are the folders without a backup.  `list_folders` lists segments."""
+        """`orphans` are log folders whose backup is gone.
+
+        `list_folders` lists their segments and those of the `backups`, with one result per folder.
+        """
         self._backups = sorted(
             backups, key=lambda backup: (backup.revision, backup_name_order(backup.name))
         )

@@ -308,9 +308,9 @@ def is_blank(manifest: Manifest) -> bool:
 def _data_order(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
     """Return the key that sorts one framework's backups by their data, oldest first.
 
-    If no client has written since a reseed, the cluster has only the data that it was reseeded
-    from.  Its backup then sorts as that data would: in the previous generation, at the old
-    revision.
+    Each reseed or restore begins a generation, and `generations` are those with backups.  If no
+    client has written since a reseed, the cluster has only the data that it was reseeded from.  Its
+    backup then sorts as that data would: in the previous generation, at the old revision.
     """
     generation = manifest.generation
     revision = manifest.revision

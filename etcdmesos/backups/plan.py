@@ -449,8 +449,8 @@ def not_covered_error(
 def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> None:
     """Raise LogBroken if the time `at` cannot be restored because a log segment is missing.
 
-    Only the first timeline with a backup from before `at` is checked.  The error's message ends
-    with `refusal`.
+    Each scope has one etcd cluster's log and backups.  Only the first with a backup from before
+    `at` is checked.  The error's message ends with `refusal`.
     """
     for log, backups, until in scopes:
         backup = next((backup for backup in backups if backup.taken_at <= at <= until), None)

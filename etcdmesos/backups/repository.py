@@ -48,9 +48,10 @@ class RepositoryView:
         recent: Segment | None = None,
         suspect: Sequence[SuspectLog] = (),
     ) -> None:
-        """`recent` is the part of the change log in the scheduler's memory.
+        """`catalogue` lists the backups, and `segments` reads their stored change logs.
 
-        `suspect` lists ranges that may be corrupt.  Stored segments in those ranges are skipped.
+        `recent` is the part of the log in the scheduler's memory.  Stored segments in a `suspect`
+        range are skipped, because they may be corrupt.
         """
         self.catalogue = catalogue
         self.timelines = timelines(catalogue)

@@ -45,6 +45,7 @@ class Timeline:
 
     @property
     def generation(self) -> int:
+        """Return the number that orders a framework's clusters.  Reseeds and restores raise it."""
         return self.backups[0].generation
 
     @property

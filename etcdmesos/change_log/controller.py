@@ -517,6 +517,7 @@ def request_backup(context: Context) -> Context:
         return context
     if model.store_failure or _watch_is_restarting(model):
         return context
+    # Start again with the shortest delay once no backup has been requested for a long time.
     requested_recently = context.now < model.requested_at + 2 * MAX_REQUEST_DELAY_SECONDS
     requests = model.requests if requested_recently else 0
     # The delay does not grow while writes are stopped for a move, because clients are waiting.

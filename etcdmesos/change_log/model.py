@@ -278,9 +278,9 @@ class Follower(Stateful):
         return self.older if self.base is None else {**self.older, self.base.name: self.runs}
 
     def with_older_logs(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
-        """Return a copy that also knows these segments, which are given by backup name.
+        """Return a copy that also knows the stored segments `logs`, keyed by backup name.
 
-        The backup that receives new segments is ignored, because `runs` tracks its segments.
+        The backup that receives new segments (`base`) is ignored, because `self.runs` tracks those.
         """
         older = {**self.older, **logs}
         if self.base is not None:

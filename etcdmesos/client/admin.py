@@ -206,7 +206,11 @@ class Client:
         return closure.Closing(self.connection, self.connection.submit("close", {}), retry_for)
 
     def reopen_cluster(self, *, force: bool = False, retry_for: float = 30.0) -> Operation:
-        """Allow writes again after `close_cluster`."""
+        """Allow writes again after `close_cluster`.
+
+        `force` does so even if the change log's "closed" mark cannot be removed.  Waiting raises
+        OperationFailed once a step has failed for `retry_for` seconds.
+        """
         accepted = self.connection.submit("reopen", {"force": force})
         wait = partial(closure.await_reopened, self.connection, accepted.order, retry_for)
         return Operation(accepted.message, wait)
@@ -238,6 +242,7 @@ class Client:
 
         `outcome` recognizes its end in a status; without one, it is complete once accepted.  With
         `by_history`, the scheduler's history of requests decides, and `outcome` is the fallback.
+        `steps` turns a status into progress lines.
         """
         accepted = self.connection.submit(operation, fields)
         if outcome is None:

@@ -89,7 +89,10 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
 
 
 def _check_revision(bound: Moment, logs: Sequence[Log], reporter: Reporter) -> None:
-    """Raise NoBackup for a revision beyond the log.  The next revision is allowed, for polling."""
+    """Raise NoBackup if `bound`, one end of the requested period, is beyond the change log.
+
+    The next revision is allowed, for polling.  Warn if a Unix time seems to be given as a revision.
+    """
     spans = [
         (min(backup.revision for backup in log.backups), log.end().revision)
         for log in logs

@@ -30,6 +30,7 @@ class Closing(Operation):
     """A request to close the cluster.  It is complete when the backup target has every write."""
 
     def __init__(self, connection: Connection, accepted: Accepted, retry_for: float) -> None:
+        """Track the `accepted` request to stop writes.  A step may fail for `retry_for` seconds."""
         super().__init__(accepted.message, self._await_closed)
         self._order = accepted.order
         self._connection, self._retry_for = connection, retry_for

@@ -120,7 +120,7 @@ class Connection:
         tls_identity: IdentityProvider | None = None,
         reporter: Reporter | None = None,
     ) -> None:
-        """With `tls_identity`, the connection uses HTTPS."""
+        """`schedulers` is "host:port,..." or a lookup function.  `tls_identity` enables HTTPS."""
         self.reporter = Reporter() if reporter is None else reporter
         self._tls_identity = tls_identity
         self._scheme = HTTPS if tls_identity else "http"
@@ -138,7 +138,7 @@ class Connection:
     def get(self, path: str, *, with_token: bool = False, seconds: float = 0.0) -> Any:
         """Return the decoded response to a GET below /v1, from a standby if there is no leader.
 
-        `with_token` sends the token if there is one.
+        `with_token` sends the token if there is one.  `seconds` is the timeout; 0 means SECONDS.
         """
         address, path = self._find_scheduler()[0], f"/v1/{path}"
         headers = self._token.headers() if with_token else None
@@ -296,6 +296,7 @@ class Connection:
         return (leader, stats) if stats["role"] == LEADER else None
 
     def _stats(self, address: str, seconds: float = 0.0) -> dict[str, Any]:
+        """GET /stats, and check that a scheduler sent it.  A timeout of 0 means SECONDS."""
         stats = self._decode(address, "/stats", *self._request(address, "/stats", seconds=seconds))
         if not (isinstance(stats, dict) and {"role", "why"} <= stats.keys()):
             raise NoAnswer(f"{address} is not the admin interface of a scheduler")

@@ -95,6 +95,7 @@ class KeyRestorePlan:
         snapshot: Path,
         wanted: KeyRestoreOptions,
     ) -> None:
+        """`keys` accesses the cluster, and `snapshot` is a local copy of the backup `source`."""
         self._connection, self._keys = connection, keys
         self._source, self._snapshot, self._wanted = source, snapshot, wanted
 

@@ -42,10 +42,12 @@ class Journal:
         *,
         without_backup: bool,
     ) -> None:
-        """`revision` is the revision of the snapshot that the keys come from."""
+        """The `wanted` keys come from the backup `source`, whose snapshot is at `revision`."""
         self._connection = connection
         self._reporter = connection.reporter
         self._without_backup = without_backup
+        # `_silent` is set once a report to the scheduler fails, and `_begun` once one succeeds.
+        # `_order` is the request ID of the last accepted report.
         self._silent = False
         self._begun = False
         self._order = ""

@@ -57,6 +57,7 @@ class KeyNames:
 
     @classmethod
     def of(cls, names: Names) -> Self:
+        """Return an immutable copy of the key count and the first keys in `names`."""
         return cls(names.count, tuple(names.first))
 
 

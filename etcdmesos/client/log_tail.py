@@ -46,7 +46,7 @@ def await_log(connection: Connection, at: Moment) -> Document:
 
 
 def _is_pending(status: Document, at: Moment, now: float) -> bool:
-    """Return whether the scheduler is about to store writes up to `at`."""
+    """Return whether the stored change log ends before `at`, and waiting could change that."""
     log = log_of(status)
     if log is None or log["failure"] or not log["windows"] or at.time > now:
         return False

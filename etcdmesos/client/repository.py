@@ -117,6 +117,7 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
         raise NoBackup(f"there is no backup of {config.cluster_name} at {config.backup_url}")
     behind = False
     if at is not None and (log := log_of(status)) is not None:
+        # An idle cluster rarely stores a segment, so take the log's end from the scheduler.
         for window in log["windows"][-1:]:
             stored = view.log_of_cluster(window["cluster_id"])
             stored.extend_idle_period(window["last_revision"], window_end(window))
@@ -137,7 +138,7 @@ def source_named(name: str, at: Moment | None) -> Source:
 
 
 def describe(plan: Plan, at: Moment | None) -> str:
-    """Say which revision and which backup `plan` uses."""
+    """Say which revision and backup the restore `plan` uses for the requested moment `at`."""
     base = plan.base
     if not plan.revision:
         return f"{base.name}: revision {base.revision}, {base.size} bytes"

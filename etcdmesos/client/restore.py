@@ -84,6 +84,7 @@ class Restore(Operation):
     def __init__(
         self, connection: Connection, accepted: Accepted, before: Document, at: Moment | None = None
     ) -> None:
+        """`before` is the status before the request, and `at` the moment to restore, if any."""
         super().__init__(accepted.message, self._await_end)
         self._order = accepted.order
         self._connection, self._before, self._at = connection, before, at
@@ -98,6 +99,7 @@ class Restore(Operation):
         return self._choice
 
     def _await_end(self, deadline: float) -> str:
+        """Wait for the scheduler to choose a revision, if needed, and to finish the restore."""
         if self._at is not None:
             self.await_choice(deadline)
         return await_outcome(

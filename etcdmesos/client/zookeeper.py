@@ -54,6 +54,7 @@ class ZooKeeperSchedulers:
         path = self._url.path
         try:
             names = self._children(path)
+            # A cluster's znode has a child for its schedulers' leader election.
             if ELECTION in names:
                 return {path.rpartition("/")[2]: self._text}
             below = [name for name in sorted(names) if ELECTION in self._children(f"{path}/{name}")]
@@ -99,7 +100,10 @@ class ZooKeeperSchedulers:
         return registered
 
     def _folder(self) -> str:
-        """Return the path of the only cluster at the URL.  Raises BadUsage."""
+        """Return the znode of the only cluster at or below the URL, or else the URL's own path.
+
+        Raises BadUsage if the URL has several clusters, or Mesos masters.
+        """
         path = self._url.path
         names = self._children(path)
         if any(name.startswith(MASTER) for name in names):

@@ -55,11 +55,11 @@ def _subscribe_deadline(model: Model) -> float:
 
 
 def pause_before_subscribing(settings: Settings, failures: int) -> float:
-    """Return the seconds to wait after `failures` failed attempts: a backoff with jitter.
+    """Return the seconds to wait after `failures` failed subscriptions: a backoff with jitter.
 
     A restarted agent kills every executor that is not back within `backoff_max`.  The pause is at
-    most half of that, so that the agent has the other half to answer.  The jitter differs for each
-    executor and attempt, or all executors of an agent would subscribe at once.
+    most half of that, so that the agent has the other half to answer.  The jitter (a hash, scaled
+    to between 0 and 1) differs for each executor and attempt, or all would subscribe at once.
     """
     digest = hashlib.sha256(f"{settings.identity}/{failures}".encode()).digest()
     jitter = int.from_bytes(digest[:4], "big") / 2**32

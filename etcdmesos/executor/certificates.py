@@ -131,6 +131,7 @@ def handle_install_result(context: Context, error: str) -> Context:
         return context.with_certificate(request_at=context.now + pause).update(
             log_message=f"a certificate cannot be used: {error}"
         )
+    # Decide how often to repeat the renewal request if the scheduler does not answer it.
     retry_seconds = min(
         max(MIN_RETRY_SECONDS, RENEWAL_RETRY_SHARE * received.renew_after), MAX_RETRY_SECONDS
     )

@@ -266,7 +266,7 @@ class SnapshotSaved(Event):
 
     @property
     def ends(self) -> type[Command] | tuple[type[Command], ...]:  # type: ignore[override]
-        """Return the commands that this event may complete, which depend on `of_copy`."""
+        """Return the commands that this event may answer.  With `of_copy`, etcd was stopped."""
         return (c.RunCopy, c.FetchSnapshot) if self.of_copy else c.SaveSnapshot
 
 

@@ -245,6 +245,7 @@ def _unused_paths(model: Model, paths: Iterable[str], *, below_generation: int) 
 
 
 def _mark_for_deletion(context: Context, paths: tuple[str, ...]) -> Context:
+    """Add `paths`, which earlier reseeds left, to the files that `plan_removal` deletes."""
     marked = context.model.reseed.to_delete
     return context.with_reseed(to_delete=(*marked, *(path for path in paths if path not in marked)))
 

@@ -162,7 +162,7 @@ def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
 
 
 def _begin_attempt(context: Context, generation: int) -> Context:
-    """Switch to a new reseed attempt, and forget the results of the previous one.
+    """Switch to the reseed numbered `generation`, and forget the results of the previous one.
 
     A member that is still held (kept stopped) keeps its snapshot, because its data has not changed.
     Commands that are in progress are not cancelled here.

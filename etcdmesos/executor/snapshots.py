@@ -199,7 +199,7 @@ def _unconfirmed_tail(log_end: LogEnd, live_snapshot: SavedSnapshot | None) -> T
 
 
 def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
-    """Start to write a new snapshot from the member's snapshot plus the change log."""
+    """Start to replay the change log onto a copy of the snapshot, to recover newer writes."""
     model = context.model
     reseed = model.reseed
     assert reseed.snapshot is not None

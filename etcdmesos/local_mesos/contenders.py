@@ -40,6 +40,7 @@ class _Contender:
     """One master: its port, its session, and its listener while it does not lead."""
 
     def __init__(self, url: str, leader: Callable[[], str], version: str) -> None:
+        """`url` is the election's zk:// URL.  `leader` returns the leading master's host:port."""
         self._servers, self._path = servers_and_path(url)
         self._leader = leader
         self._version = version
@@ -176,7 +177,7 @@ class Contenders:
         leader: Callable[[], str],
         version: str = VERSION["version"],
     ) -> None:
-        """Create `count` contenders.  `leader` returns the current leader's host:port."""
+        """Create `count` masters to elect at `url`.  `leader` returns the leader's host:port."""
         self._queue = [_Contender(url, leader, version) for _ in range(count)]
 
     async def start(self, leading_port: int) -> None:

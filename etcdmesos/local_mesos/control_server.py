@@ -29,6 +29,7 @@ class ControlServer:
     def __init__(
         self, port: int, overview: Callable[[], Awaitable[Json]], actions: Mapping[str, Action]
     ) -> None:
+        """Serve each of `actions` at /control/<path>, and `overview` at /control/agents."""
         self._overview = overview
         endpoints = Endpoints("/control")
         self._listener = Listener("127.0.0.1", port, endpoints)
@@ -50,6 +51,8 @@ class ControlServer:
         await self._listener.kill()
 
     def _handler(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
+        """Wrap `action` as a POST handler that takes and returns JSON."""
+
         async def handle(request: Request) -> Response:
             if request.method != "POST":
                 return text_response(405, "control calls must use POST\n", {"allow": "POST"})

@@ -185,6 +185,7 @@ def _unzip(archive: str, sandbox: str) -> None:
     with zipfile.ZipFile(archive) as opened:
         for member in opened.infolist():
             path = opened.extract(member, sandbox)
+            # zipfile does not restore permissions.  They are in the upper 16 bits of this field.
             mode = member.external_attr >> 16 & 0o777
             if mode and not os.path.islink(path):
                 os.chmod(path, mode)

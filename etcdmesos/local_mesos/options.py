@@ -115,7 +115,7 @@ class Options:
         )
 
     def agent_info(self, number: int) -> Json:
-        """Return the AgentInfo of the agent with this number, counted from 1."""
+        """Return the AgentInfo of agent `number`.  Agent 1 has the address 127.0.0.11."""
         info: Json = {
             "hostname": f"127.0.0.{10 + number}",
             "port": self.agent_port,
@@ -130,7 +130,7 @@ class Options:
         return {**info, "domain": domain} if domain else info
 
     def total(self, number: int) -> Resources:
-        """Return all resources of the agent with this number."""
+        """Return the resources of agent `number`: scalars in thousandths, and its own ports."""
         first = self.first_port + (number - 1) * PORTS_PER_AGENT
         amounts = {"cpus": self.cpus, "mem": self.mem, "disk": self.disk}
         scalars = {name: round(amount * 1000) for name, amount in amounts.items()}

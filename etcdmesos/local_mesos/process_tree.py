@@ -34,6 +34,7 @@ def _stat(pid: int) -> tuple[int, int, int] | None:
 
 
 def _processes() -> dict[int, tuple[int, int, int]]:
+    """Return the (parent, process group, session) of every live process, by PID."""
     pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
     return {pid: stat for pid in pids if (stat := _stat(pid))}
 
@@ -51,6 +52,7 @@ def container_pids(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
     for pid in table:
         if marks and _has_mesos_path_under(pid, marks):
             pids.add(pid)
+    # Add children, and processes in the same group or session, until no more are found.
     while True:
         for pid in pids:
             groups.add(table[pid][1])
@@ -69,6 +71,7 @@ def container_pids(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
 
 
 def _has_mesos_path_under(pid: int, prefixes: tuple[str, ...]) -> bool:
+    """Return whether a MESOS_* environment variable of `pid` starts with one of `prefixes`."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             variables = file.read().split(b"\0")

@@ -130,6 +130,10 @@ class Endpoints:
     """The ASGI application of one daemon.  It routes exact paths, with an optional prefix."""
 
     def __init__(self, prefix: str) -> None:
+        """Create a router whose paths also work below `prefix`, such as "/master".
+
+        `intercept` may respond in place of a handler.  Responses wait while `unpaused` is clear.
+        """
         self.prefix = prefix
         self.handlers: dict[str, Handler] = {}
         self.intercept: Callable[[str, Request], Response | None] = lambda _path, _request: None

@@ -75,10 +75,10 @@ class Finder:
         server_name: str = "",
         tls_passthrough: bool = False,
     ) -> None:
-        """`server_name` is the host name in the members' certificates.
+        """Prepare to look up the `wanted` cluster.  `sources` sends the requests.
 
-        With `tls_passthrough`, only the clients have certificates.  If the members require TLS,
-        the member list then comes from the scheduler.
+        `server_name` is the host name in the members' certificates.  With `tls_passthrough`, only
+        the clients have certificates, so the list of TLS members comes from the scheduler.
         """
         self.advice = Advice()
         """The scheduler's advice in the last lookup.  It is empty if there was no announcement."""
@@ -141,6 +141,7 @@ class Finder:
         """Return what the active scheduler reports about its cluster, or None if none responds.
 
         A report that may be outdated is returned only if there is no trusted one.
+        `hints_are_fresh` says whether the Mesos master was read during this lookup.
         """
         doubtful = None
         urls = list(dict.fromkeys((*self._wanted.admin_urls, *self._hints.admin_urls)))
@@ -290,6 +291,7 @@ class Finder:
         cluster_id = proven_id or current.cluster_id or only_id
         if cluster_id != current.cluster_id:
             current = Announcement(cluster_id=cluster_id)
+        # Remember the highest generation (reseeds raise it), to recognize former clusters later.
         generations = [
             task.generation
             for task in self._hints.tasks
@@ -309,7 +311,7 @@ class Finder:
     ) -> tuple[Mapping[str, MemberList], Mapping[str, str]]:
         """Ask each member for the member list, and return the lists and the errors by URL.
 
-        Stop at the first complete list of the cluster with the ID `stop_at_id`.
+        Stop at the first complete list of the cluster with the ID `stop_at_id`; with "", ask all.
         """
         lists: dict[str, MemberList] = {}
         failures: dict[str, str] = {}

@@ -91,6 +91,7 @@ def hints_from_frameworks(frameworks: Iterable[ListedFramework], cluster_name: s
 def _member_tasks(
     frameworks: Iterable[ListedFramework], cluster_name: str
 ) -> tuple[MemberTask, ...]:
+    """Return the running or unreachable tasks whose labels mark them as this cluster's members."""
     return tuple(
         MemberTask(
             client_url=labels.advertised_url,

@@ -174,7 +174,7 @@ def handle_member_checked(
 
 
 def handle_routes_set(context: Context, event: proxy.RoutesSet) -> Context:
-    """Store the routes that are in effect."""
+    """Record which members the TCP forwarder now uses, so that it is not told again."""
     return context.update(routes=event.routes)
 
 

@@ -115,7 +115,7 @@ def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
 
 
 def should_disconnect(health: Health, checks: Checks) -> bool:
-    """Return whether the member's clients should be disconnected, so that they use another one."""
+    """Return whether to disconnect a member's clients, because it fails while another serves."""
     may_only_be_busy = health.condition is Condition.DEGRADED
     tolerance = LONG_TOLERANCE_SECONDS if may_only_be_busy else TOLERANCE_SECONDS
     return failed_alone(health, checks, tolerance)

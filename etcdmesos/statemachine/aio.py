@@ -40,7 +40,8 @@ class AsyncRuntime(BaseRuntime[M, R]):
     async def run(self, first: Event | None = None) -> int:
         """Run until the controller sends Exit or `stop` is called, and return the exit status.
 
-        The ports and the store are closed before this returns, also if the task is cancelled.
+        `first` is the initial event, by default TimerFired.  The ports and the store are closed
+        before this returns, also if the task is cancelled.
         """
         posted = asyncio.Event()
         self._wakeup = (asyncio.get_running_loop(), posted)
@@ -116,7 +117,7 @@ class Coroutines:
         post: Post[Event],
         functions: Mapping[type[Any], Callable[[Any], Awaitable[Event | None] | Event | None]],
     ) -> None:
-        """Create a port with a function for each class of command.  None of them may block."""
+        """`functions` run the commands by class, without blocking.  `post` gets their results."""
         self.carries_out: tuple[type, ...] = tuple(functions)
         self._post = post
         self._functions = functions

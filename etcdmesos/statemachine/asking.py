@@ -74,7 +74,10 @@ def interrupted_requests(commands: Iterable[Command]) -> tuple[Asked, ...]:
 def with_request_started(
     asked: tuple[Asked, ...], command: Command, every: float | None = None
 ) -> tuple[Asked, ...]:
-    """Return `asked` with `command` marked as in progress.  It keeps its count of failures."""
+    """Return the tracked requests, `asked`, with `command` marked as in progress.
+
+    It keeps its count of failures.  `every` is its interval in seconds, or None if not periodic.
+    """
     previous = find_request(asked, command)
     others = tuple(request for request in asked if request is not previous)
     return (*others, evolve(previous or Asked(command=command), under_way=True, every=every))
@@ -155,7 +158,7 @@ def _mark_completed(request: Asked, now: float) -> Asked:
 def _is_stale(request: Asked, now: float) -> bool:
     """Return whether the entry of a completed command is so old that it can be dropped.
 
-    A state that still wanted the command would have sent it again after `longest_wait`.
+    A state that still wanted it would have sent it again after `longest_wait`; allow twice that.
     """
     longest_wait = max(request.every or 0.0, request.command.longest_pause)
     return not request.under_way and now > request.ended_at + 2 * longest_wait

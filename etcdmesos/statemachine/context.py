@@ -215,7 +215,7 @@ class StepContext(Generic[M]):
     def _ask_one(self, command: Command, every: float | None) -> Self:
         """Send `command`, unless it is in progress, is not due yet, or must wait for its turn.
 
-        Commands with the same `order_key` are sent one at a time.
+        Commands with the same `order_key` take turns.  `every` is a periodic command's interval.
         """
         requests = self.model.commands_asked
         previous = find_request(requests, command)

@@ -333,10 +333,10 @@ def _with_queue(context: C, queue: Queue) -> C:
 
 
 def _apply_event(chart: Chart[C], context: C) -> C:
-    """Apply the context's event.
+    """Mark the command that the event completes, if any, and fire the event's transition.
 
-    The success of a Fence command fires `fence_done` if the chart has that trigger, and otherwise
-    `command_done`.  A built-in event that the chart does not list fires no transition.
+    For example, the success of a command Fence fires `fence_done` if the chart has that trigger,
+    and otherwise `command_done`.  A built-in event that the chart does not list fires nothing.
     """
     event = context.event
     trigger = event_name(type(event))

@@ -175,6 +175,7 @@ class _Process(VirtualProcess):
     """A VirtualProcess that can be copied and compared, and that lists its possible moves."""
 
     def __init__(self, events: tuple[Event, ...], bounds: _Bounds) -> None:
+        """`events` are outside events that may each occur once.  `bounds` limits the search."""
         super().__init__()
         self.events_left = events
         self.bounds = bounds
@@ -330,6 +331,10 @@ class _Search:
     """
 
     def __init__(self, root: _Process, max_states: int) -> None:
+        """Search from `root`, in one round per number of faults and total downtime.
+
+        A round stops at `max_states`.  `exhausted` stays true unless that cuts a round short.
+        """
         self.exhausted = True
         self.largest_round = 0
         self._root = root

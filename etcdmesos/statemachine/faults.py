@@ -56,7 +56,7 @@ def command_faults(*, local: bool) -> tuple[CallFault, ...]:
 def report_save(
     environment: Environment, record: Any, fault: CallFault | None
 ) -> StoreError | None:
-    """Tell the environment about a save, and return the error that the store raises."""
+    """Tell the test's environment about a save with `fault`.  Return the store's error, or None."""
     if fault is None or fault.takes_effect:
         environment.record_saved(record)
     if fault is None or fault.result == "crash":
@@ -70,6 +70,7 @@ class RandomFaults:
     """Draws the faults of one run.  Fault rates differ between runs, so that some runs get far."""
 
     def __init__(self, random: Random) -> None:
+        """Draw this run's fault rates.  They vary, so that some runs are calm and get far."""
         self._random = random
         self._command_rate = random.choice((0.1, 0.4, 0.7, 0.7))
         self._save_rate = random.choice((0.0, 0.1, 0.3))

@@ -38,7 +38,7 @@ def accepts(function: Callable[..., Any], count: int) -> bool:
 
 
 def resolved(annotation: Any, scope: dict[str, Any], names: Mapping[str, Any]) -> Any:
-    """Return the type that an annotation names, looked up in `names` and `scope`.
+    """Return the type that an annotation names, looked up in `names`, then the globals `scope`.
 
     Raises NameError if a name is in neither.
     """

@@ -39,7 +39,7 @@ Queue = tuple[Queued, ...]
 
 
 def queue_after_restart(commands: Iterable[Command]) -> Queue:
-    """Return the initial queue of a process whose predecessor had these commands in progress."""
+    """Queue the ordered `commands` that were in progress at a crash: they may yet take effect."""
     return tuple(
         Queued(command, Stage.IN_DOUBT) for command in commands if command.order_key is not None
     )
@@ -93,7 +93,10 @@ def advance_queue(queue: Queue, event: Event, now: float) -> Queue:
 def dispatch_in_order(
     queue: Queue, commands: tuple[Command, ...], state: str
 ) -> tuple[Queue, tuple[Command, ...]]:
-    """Add a step's commands to the queue.  Return the new queue, and the commands to send now."""
+    """Queue the `commands` that chart state `state` requested, to send one per `order_key`.
+
+    Return the new queue, and the commands to send now.  Those without a key never wait.
+    """
     added = (
         Queued(command, Stage.WAITING, requested_in=state)
         for command in commands

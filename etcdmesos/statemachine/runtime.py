@@ -206,7 +206,8 @@ class Runtime(BaseRuntime[M, R]):
     def run(self, first: Event | None = None) -> int:
         """Run until the controller sends Exit or `stop` is called, and return the exit status.
 
-        The ports and the store are closed before this returns.
+        `first` is the initial event, by default TimerFired.  The ports and the store are closed
+        before this returns.
         """
         self.post(first or TimerFired())
         try:

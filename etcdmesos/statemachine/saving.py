@@ -49,7 +49,7 @@ class StoreView(Generic[R]):
         return record not in self.known or has_unconfirmed_saves
 
     def confirm(self, record: R | None, *, erased: bool = False) -> None:
-        """Remember that the store holds `record`."""
+        """Remember that the store holds `record`.  `erased` means a deliberate removal."""
         self.known = (record,)
         self._uncertain = ()
         self._must_read = False

@@ -18,6 +18,7 @@ class Located(dict[str, Any]):
     def __init__(
         self, data: Mapping[str, Any] = MappingProxyType({}), *, line: int = 0, lines: Lines
     ) -> None:
+        """`line` is where the mapping `data` begins in its file.  `lines` has each key's line."""
         super().__init__(data)
         self.line = line
         self.lines = lines

@@ -125,6 +125,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
                 cls._can_start_over = False
 
     def __init__(self) -> None:
+        """Start the controller under test with no fault pending.  Rules schedule faults later."""
         super().__init__()
         self.dies_after_save = self.save_fails = False
         self._save_failure = FAILS
@@ -239,20 +240,20 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @precondition(lambda self: any(map(self._can_respond_late, self.under_way)))
     @rule(which=WHICH)
     def a_response_is_delayed(self, which: int) -> None:
-        """Let a command take effect now.  The controller learns of it later, or never."""
+        """Let the command that `which` picks take effect now, and hold back its response."""
         commands = list(filter(self._can_respond_late, self.under_way))
         self._take_effect(commands[which % len(commands)])
 
     @precondition(lambda self: self._delayed)
     @rule(which=WHICH)
     def a_lost_command_takes_effect(self, which: int) -> None:
-        """Let a command take effect after it has timed out, or after its process has crashed."""
+        """Let a command take effect after its timeout or a crash.  `which` picks the command."""
         self._take_effect_late(which % len(self._delayed))
 
     @precondition(lambda self: self._possible_happenings())
     @rule(which=WHICH)
     def the_environment_acts(self, which: int) -> None:
-        """Call one of the environment's methods that are marked with `happens`."""
+        """Cause the outside event (a `@happens` method of the environment) that `which` picks."""
         names = self._possible_happenings()
         self._happen(names[which % len(names)])
 
@@ -325,13 +326,13 @@ class World(VirtualProcess, RuleBasedStateMachine):
 
     @rule(which=WHICH)
     def the_process_dies_after_a_save(self, which: int = 0) -> None:
-        """Make the process crash after its next save, before the step's commands are sent."""
+        """Crash after the next save, before any command is sent.  `which` picks the downtime."""
         self.dies_after_save = True
         self._save_crash = CRASHES_AFTER[which % len(CRASHES_AFTER)]
 
     @rule(which=WHICH)
     def a_save_fails(self, which: int = 0) -> None:
-        """Make the next save fail or time out."""
+        """Make the next save fail or time out.  The random number `which` picks how."""
         self.save_fails = True
         self._save_failure = ERRORS[which % len(ERRORS)]
 

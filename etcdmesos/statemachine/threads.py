@@ -68,7 +68,7 @@ class Port:
     def __init__(
         self, post: Post[Event], worker: Worker, others: Mapping[type, Worker] | None = None
     ) -> None:
-        """Create a port whose commands run on `worker`.
+        """Create a port whose commands run on `worker`, and whose results go to `post` as events.
 
         `others` has separate workers for the command classes that must not wait for the rest.
         """
@@ -151,8 +151,9 @@ def execute_to_event(
 ) -> Event:
     """Call `carry_out` and return its event.  If it raises, return a failure event instead.
 
-    That event is CommandFailed if the command certainly had no effect or is harmless, and otherwise
-    CommandUnknown.  The keyword arguments mean the same as the attributes of `Port`.
+    That event is CommandFailed if the command certainly had no effect or is `harmless`, and
+    otherwise CommandUnknown.  An error that is not `expected` is logged as a bug of the program
+    named `process`.  With `knows_secrets`, only its class is shown, and not its text.
     """
     try:
         event = carry_out()
@@ -242,7 +243,7 @@ class Functions(Port):
     process = "program"
 
     def __init__(self, post: Post[Event], functions: Mapping[type[Any], Function]) -> None:
-        """Create a port with a function for each class of command."""
+        """`functions` run the commands by class.  `post` gets each result as an event."""
         super().__init__(post, _ThreadPerJobWorker())
         self.carries_out = tuple(functions)
         self._functions = functions

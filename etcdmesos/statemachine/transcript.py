@@ -7,10 +7,11 @@ class Transcript:
     """Numbered steps, each with its consequences.  Values are formatted only when it is printed."""
 
     def __init__(self) -> None:
+        # Each step is (time, lines), and each line is a tuple of values to join with spaces.
         self._steps: list[tuple[float, list[tuple[object, ...]]]] = []
 
     def step(self, now: float, *words: object) -> None:
-        """Add a step."""
+        """Log a new step of the test run at the time `now`.  `words` describe it."""
         self._steps.append((now, [words]))
 
     def then(self, *words: object) -> None:
@@ -20,6 +21,7 @@ class Transcript:
     @property
     def steps(self) -> tuple[str, ...]:
         """Return the text of each step: its number, its time, and a line for each consequence."""
+        # Indent later lines by the width of the number and time in the first line.
         indent = " " * 15
         texts = []
         for number, (now, lines) in enumerate(self._steps, 1):

@@ -104,7 +104,11 @@ class VirtualProcess:
         answers: Answers | None,
         make_environment: Callable[[], Environment] | None,
     ) -> None:
-        """Set up a new subclass.  The arguments are those of `faulty_world`."""
+        """Bind this class to the `controller` under test.
+
+        `start` builds its model from a record and a time, and `settled` says if its job is done.
+        `answers` gives commands' result events.  `make_environment` models the managed system.
+        """
         if make_environment is not None and not callable(make_environment):
             raise TypeError("each run needs a new environment: pass its class, not an instance")
         cls.controller = controller

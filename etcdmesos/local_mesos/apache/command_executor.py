@@ -29,7 +29,7 @@ SECONDS_PER_UNIT = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "secs": 1.0, "mins": 60.
 
 
 def parse_duration(text: str) -> float:
-    """Convert a Mesos duration, such as `15mins`, to seconds."""
+    """Convert a Mesos duration, such as `15mins`, to seconds.  An unknown unit counts as days."""
     match = re.fullmatch(r"([\d.]+)(\w+)", text)
     return float(match[1]) * SECONDS_PER_UNIT.get(match[2], 86400.0) if match else 0.0
 
@@ -168,6 +168,7 @@ class CommandExecutor:
         self._send_update("TASK_KILLED" if self._killed else exit_state, message)
 
     def _kill(self, policy: Json | None) -> None:
+        """Send SIGTERM, and SIGKILL after the grace period of `policy`, or else of the task."""
         if self._process is None or self._killed:
             return
         self._killed = True

@@ -130,6 +130,7 @@ def change_root(root: str, sandbox: str = "") -> None:
 
 
 def redirect(descriptor: int, path: str, flags: int) -> None:
+    """Make the file `descriptor` refer to `path`, as a shell redirection does."""
     opened = os.open(path, flags, 0o644)
     os.dup2(opened, descriptor)
     os.close(opened)

@@ -30,6 +30,7 @@ class Control:
     """The control listener of one master and its agents."""
 
     def __init__(self, mesos: ApacheMesos, contenders: Contenders | None, port: int) -> None:
+        """Set up the fault-injection API on `port`.  `contenders` are the masters in ZooKeeper."""
         self._mesos = mesos
         self._contenders = contenders
         self._agents = {agent.folder.name: agent for agent in mesos.agents}
@@ -62,6 +63,7 @@ class Control:
         return self._server.port
 
     async def _overview(self) -> Json:
+        """Return the body of /control/agents.  Message faults are unsupported, so it lists none."""
         registered = await self.active_agent_hosts()
         agents = [await self._agent_status(name, registered) for name in self._agents]
         master = {"address": self._mesos.master.address, "id": await self._master_id()}
@@ -79,6 +81,7 @@ class Control:
         return str(state.get("id", ""))
 
     async def _agent_status(self, name: str, registered: set[str]) -> Json:
+        """Describe one agent for the control API.  `registered` has the active agents' hosts."""
         agent = self._agents[name]
         host, port = agent.address.split(":")
         return {
@@ -291,11 +294,13 @@ class LocalMesos:
     """A master, agents by name, and the control API."""
 
     def __init__(self, library: Path, work_dir: Path, options: Options) -> None:
+        """Configure Mesos without starting it.  `library` is the folder of libmesos.so."""
         if options.masters > 1:
             raise ValueError("only the embedded Mesos can have several masters")
         master = f"{HOST}:{options.master_port}"
         self._apache = ApacheMesos(library, work_dir, master, master_flags(options))
         for number in range(1, options.agents + 1):
+            # Each agent has its own loopback address, from 127.0.0.11 upwards.
             address = f"127.0.0.{10 + number}:{options.agent_port}"
             self._apache.add_agent(address, agent_flags(options, number))
         self._contenders = None

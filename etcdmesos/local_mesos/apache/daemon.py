@@ -88,6 +88,7 @@ class Detector:
         """Tell the agent that the master at this IP:PORT leads, even if it led before."""
         self._master = master
         if self._detector is not None and master:
+            # Construct a C++ process::UPID in a buffer that is large enough for it.
             address = create_string_buffer(1024)
             self._mesos[f"_ZN7process4UPIDC1ERK{STRING}"](
                 byref(address), byref(string(f"master@{master}"))

@@ -39,6 +39,7 @@ class Daemon:
     def __init__(
         self, library: Path, program: Path, folder: Path, address: str, flags: Mapping[str, str]
     ) -> None:
+        """`program` is the script that loads libmesos.so from `library`, and runs in `folder`."""
         self.address = address
         self.folder = folder
         self.flags = dict(flags)

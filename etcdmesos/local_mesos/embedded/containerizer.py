@@ -54,6 +54,7 @@ class Containerizer:
         settings: AgentSettings,
         connect: Callable[[], Stream | None],
     ) -> None:
+        """`disk` is the state that survives agent restarts.  `connect` connects to the master."""
         self.work_dir = work_dir
         self.daemon: Agent | None = None
         """The running agent daemon, if any."""
@@ -117,6 +118,7 @@ class Containerizer:
         return ""
 
     def fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
+        """Download the executor's URIs in the background, and then call `done(succeeded)`."""
         uris = executor.info.get("command", {}).get("uris", [])
         loop = asyncio.get_running_loop()
         if not uris:
@@ -159,6 +161,7 @@ class Containerizer:
         return True
 
     def _subscribe(self, process: CommandExecutor) -> None:
+        """Subscribe a command executor to the agent.  If that is down, `attach` does it later."""
         if self.daemon is not None:
             process.subscribe(self.daemon)
 
@@ -198,6 +201,7 @@ class Containerizer:
     # Terminating
 
     def _spawn(self, work: Any) -> None:
+        """Run the coroutine `work` in the background, and track it so that `stop` cancels it."""
         job = asyncio.create_task(work)
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)
@@ -228,6 +232,7 @@ class Containerizer:
     # Volumes
 
     def mount(self, executor: Executor, task: Task) -> None:
+        """Make the task's persistent volumes available in the executor's sandbox."""
         self._link_volumes(executor, task.amount.scalars)
 
     def _link_volumes(self, executor: Executor, kinds: Iterable[str]) -> None:
@@ -332,6 +337,7 @@ class Fetcher:
             return None
 
     def _fill_cache(self, url: str, number: int) -> Path:
+        """Download `url` into the cache.  `number` makes the file's name unique."""
         self._cache_dir.mkdir(parents=True, exist_ok=True)
         target = self._cache_dir / f"c{number}-{base_name(url)}"
         if url.startswith(("http://", "https://")):

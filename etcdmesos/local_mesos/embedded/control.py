@@ -20,6 +20,7 @@ class Control:
     """The control listener of one embedded Mesos."""
 
     def __init__(self, mesos: EmbeddedMesos, port: int) -> None:
+        """Set up the HTTP API on `port` with which tests inject faults into `mesos`."""
         self._mesos = mesos
         actions = {
             "/agent/lose": self._partition_agent,
@@ -53,6 +54,7 @@ class Control:
         return self._server.port
 
     async def _overview(self) -> Json:
+        """Describe the master, the agents, and the pending rules that drop or delay messages."""
         agents = [self._agent_status(name) for name in self._mesos.machines]
         rules = self._mesos.disturbances.pending()
         master = {"address": self._mesos.master, "id": self._mesos.leader.records.master_id}

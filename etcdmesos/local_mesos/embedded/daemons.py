@@ -48,6 +48,7 @@ class _SchedulerStream(EventStream):
     """Events for a scheduler, which the control API may drop or delay."""
 
     def __init__(self, stream_id: str, disturbances: Disturbances) -> None:
+        """`disturbances` are the injected rules that drop or delay this scheduler's events."""
         super().__init__({"mesos-stream-id": stream_id})
         self._disturbances = disturbances
 
@@ -71,6 +72,7 @@ class Master(master.Master):
         work_dir: str,
         disturbances: Disturbances,
     ) -> None:
+        """`domain` is the fault domain.  `disturbances` are rules that drop or delay messages."""
         super().__init__(clock, random, settings, str(uuid.uuid4()), registry)
         self._domain = {"domain": domain} if domain else {}
         self._work_dir = work_dir
@@ -273,7 +275,10 @@ class Agent(agent.Agent):
         master: str,
         aborted: Callable[[], None],
     ) -> None:
-        """Create the agent.  On a crash it calls `aborted`, which must then call `stop`."""
+        """Create the agent.  On a crash it calls `aborted`, which must then call `stop`.
+
+        `disk` is the state that survives its restarts, and `master` is the master's host:port.
+        """
         super().__init__(clock, random, settings, disk, containerizer)
         self._containerizer = containerizer
         self._on_abort = aborted
@@ -319,6 +324,7 @@ class Agent(agent.Agent):
         self.dispatch_after(_DELIVERY_SECONDS, self._disconnect_unless_pinged, self.last_ping)
 
     def _disconnect_unless_pinged(self, last_ping: float) -> None:
+        """Disconnect from the master if it has sent no ping since the time `last_ping`."""
         if self.last_ping == last_ping:
             self.disconnect()
         else:

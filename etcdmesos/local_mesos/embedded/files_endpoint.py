@@ -35,6 +35,7 @@ class Files:
     """The attached sandboxes of one agent."""
 
     def __init__(self, executors: Callable[[], Iterable[Executor]]) -> None:
+        """`executors` returns the executors whose sandboxes the agent's /files routes serve."""
         self._executors = executors
 
     def install(self, endpoints: Endpoints) -> None:

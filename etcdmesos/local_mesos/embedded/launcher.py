@@ -30,6 +30,7 @@ class Container:
     """One started container; `exited` becomes the wait status of its first process."""
 
     def __init__(self, pid: int, sandbox: Path, exited: asyncio.Future[int]) -> None:
+        """`exited` resolves to the wait status of the container's first process, `pid`."""
         self.pid = pid
         self.sandbox = sandbox
         self.exited = exited
@@ -93,6 +94,7 @@ class Containers:
         """Wait for the container's first process, and pass its wait status to the event loop."""
         # Each container has its own thread, because not every kernel and sandbox supports pidfd.
         code = process.wait()
+        # wait(2) has the signal in the low byte, and the exit code in the next one.
         status = -code if code < 0 else code << 8
         # As in Mesos, the exit of the first process kills the rest of the container.
         process_tree.kill({process.pid})
@@ -154,6 +156,11 @@ class CommandExecutor:
         executor: Executor,
         new_uuid: Callable[[], str],
     ) -> None:
+        """Act as Mesos' command executor for the task that already runs in `container`.
+
+        The agent uses this object as the executor's process (`pid`, `ended`) and as its event
+        stream (`on_end`, `closed`).  `new_uuid` returns the UUID for a status update.
+        """
         self.pid = container.pid
         self.on_end: Callable[[], None] | None = None
         self.closed = True
@@ -217,6 +224,7 @@ class CommandExecutor:
             self.ended.set_result(wait_status)
 
     def _kill(self, policy: Json | None) -> None:
+        """Stop the command, with the grace period of the kill `policy`, or else of the task."""
         if self._killed or self._command_exited:
             return
         self._killed = True

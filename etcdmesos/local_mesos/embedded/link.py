@@ -61,7 +61,10 @@ class Disturbances:
     def add(
         self, kind: str, direction: Direction, agent: str | None, count: int, delay: float | None
     ) -> None:
-        """Delay the next `count` messages of the type `kind`, or drop them if `delay` is None."""
+        """Delay the next `count` messages of the type `kind`, or drop them if `delay` is None.
+
+        The `kind` "*" matches every type, and the `agent` None matches every agent.
+        """
         self._rules.append(_Rule(kind, direction, agent, count, delay))
 
     def clear(self) -> int:
@@ -90,7 +93,7 @@ class Disturbances:
             asyncio.get_running_loop().call_later(delay, function, message)
 
     def _consume_rule(self, kind: str, direction: Direction, agent: str | None) -> float | None:
-        """Apply the first matching rule.  Return the delay in seconds, or None for a drop."""
+        """Use the first matching fault rule.  Return its delay, None for a drop, or else 0."""
         for rule in self._rules:
             if rule.matches(kind, direction, agent):
                 rule.count -= 1
@@ -105,6 +108,7 @@ class ConnectionEnd:
     peer: ConnectionEnd
 
     def __init__(self, send: Callable[[Any, Callable[[Any], object]], None]) -> None:
+        """`send(message, deliver)` acts as the network, which may delay or skip `deliver`."""
         self.on_end: Callable[[], None] | None = None
         self.closed = False
         self.on_message: Callable[[Any], object] = lambda _message: None
@@ -141,6 +145,7 @@ class Link:
     """The network path from one agent to the leading master."""
 
     def __init__(self, agent_name: str, disturbances: Disturbances) -> None:
+        """Link an agent to the master.  `disturbances` are rules that drop or delay messages."""
         self.up = True
         self._agent_name = agent_name
         self._disturbances = disturbances

@@ -57,6 +57,7 @@ class EmbeddedMesos:
     """
 
     def __init__(self, work_dir: str | Path, **options: Any) -> None:
+        """Build the master and the agents' machines.  `options` are the fields of `Options`."""
         self.options = Options(**options)
         self.work_dir = Path(work_dir).resolve()
         self.disturbances = Disturbances()
@@ -79,6 +80,7 @@ class EmbeddedMesos:
             self._add_machine(number)
 
     def _add_machine(self, number: int) -> None:
+        """Create the disk, network link and containerizer that outlive an agent's restarts."""
         name = f"agent{number}"
         options = self.options
         disk = AgentDisk(info=options.agent_info(number), total=options.total(number))

@@ -27,6 +27,7 @@ class OperatorApi:
         flags: Callable[[], dict[str, str]],
         metrics: Callable[[], dict[str, float]],
     ) -> None:
+        """`info`, `flags` and `metrics` return the master's MasterInfo, flags and metrics."""
         self._leader = master
         self._records = master.records
         self._info = info

@@ -100,6 +100,7 @@ def recovered_slaves(records: MasterRecords) -> list[Json]:
 
 
 def _recovered_slave(agent_id: str, entry: RegistryEntry) -> Json:
+    """Describe an agent that has not yet reregistered after a master failover."""
     return {
         "id": agent_id,
         "hostname": entry.info["hostname"],

@@ -37,6 +37,7 @@ class Agent(Daemon):
         disk: AgentDisk,
         machine: Machine,
     ) -> None:
+        """`disk` is the state that survives restarts, and `machine` does the agent's I/O."""
         super().__init__(clock)
         self.settings = settings
         self.disk = disk
@@ -83,7 +84,7 @@ class Agent(Daemon):
             self.register(delay)
 
     def _finish_recovery(self, delay: float) -> None:
-        """End the agent's recovery, and register with the master.
+        """End the agent's recovery, and register with the master after at least `delay` seconds.
 
         Executors that resubscribed get their queued tasks.  The others are destroyed after
         registration.
@@ -190,6 +191,7 @@ class Agent(Daemon):
         )
 
     def _on_registered(self, message: messages.SlaveRegistered) -> None:
+        """Store the agent's ID.  Unless this is a duplicate, expect pings and resume updates."""
         self.disk.agent_id = message.agent_id
         if self._next_attempt is not None:
             self._next_attempt.cancel()

@@ -37,6 +37,7 @@ class Agents:
         publish: PublishOperatorEvent,
         settings: MasterSettings,
     ) -> None:
+        """`daemon` runs the master's timers.  `publish` sends an operator API event."""
         self._daemon = daemon
         self._records = records
         self._allocator = allocator
@@ -102,6 +103,7 @@ class Agents:
         return agent
 
     def _reconnect(self, agent: AgentRecord, stream: Stream, request: RegisterSlave) -> None:
+        """Update the master's record of an agent that has registered again on `stream`."""
         agent.stream = stream
         agent.run_number = request.run_number
         agent.pid = request.pid

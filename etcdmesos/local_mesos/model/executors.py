@@ -31,6 +31,7 @@ class Executors:
     """Manages the executors for one run of an agent."""
 
     def __init__(self, agent: Agent, disk: AgentDisk, machine: Machine) -> None:
+        """`disk` holds the executors' checkpointed state, and `machine` runs their processes."""
         self._agent = agent
         self._disk = disk
         self._machine = machine
@@ -227,6 +228,7 @@ class Executors:
         self._mark_terminated(executor)
 
     def _mark_terminated(self, executor: Executor) -> None:
+        """Close the dead executor's stream, and report its unfinished tasks unless suppressed."""
         executor.phase = "terminated"
         if executor.stream is not None:
             executor.stream.close()

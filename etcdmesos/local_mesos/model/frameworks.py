@@ -40,6 +40,7 @@ class Frameworks:
         heartbeat: float,
         publish: PublishOperatorEvent,
     ) -> None:
+        """`daemon` runs the master's timers.  `publish` sends an operator API event."""
         self._daemon = daemon
         self._records = records
         self._allocator = allocator
@@ -200,6 +201,7 @@ class TaskCalls:
         allocator: Allocator,
         publish: PublishOperatorEvent,
     ) -> None:
+        """`records` is the master's state.  `publish` sends an operator API event."""
         self._clock = clock
         self._records = records
         self._allocator = allocator
@@ -338,6 +340,7 @@ class TaskCalls:
             )
 
     def _send_latest_state(self, framework: Framework, agent: AgentRecord, task: Task) -> None:
+        """Answer reconciliation with the state of the last forwarded update, if there is one."""
         state = task.update_state or task.state
         text = "Latest task state"
         self._send_reconciliation(

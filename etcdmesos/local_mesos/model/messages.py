@@ -171,6 +171,10 @@ class StatusUpdateManager:
         retry: float,
         retry_max: float,
     ) -> None:
+        """`streams` has the unacknowledged updates by (framework ID, task ID).
+
+        `send` passes an update to the master, and `daemon` runs the agent's retry timers.
+        """
         self._daemon = daemon
         self._send = send
         self._streams = streams

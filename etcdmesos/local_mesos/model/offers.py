@@ -42,7 +42,10 @@ class Allocator:
     def __init__(
         self, daemon: Daemon, records: MasterRecords, random: Random, interval: float, region: str
     ) -> None:
-        """Create an allocator.  Agents outside `region` go only to REGION_AWARE frameworks."""
+        """Allocate every `interval` seconds, on the timers of the master's `daemon`.
+
+        Agents outside `region` go only to REGION_AWARE frameworks.
+        """
         self._daemon = daemon
         self._records = records
         self._random = random
@@ -212,6 +215,7 @@ class Allocator:
         """Handle REVIVE: resume offers and clear filters in the named roles, or in all roles."""
         roles = set(revive.get("roles", ())) or set(framework.roles)
         framework.suppressed -= roles
+        # A filter's key is (agent ID, role).
         framework.filters = {
             key: filters for key, filters in framework.filters.items() if key[1] not in roles
         }

@@ -55,6 +55,7 @@ class Daemon:
         self.clock = clock
         self.running = True
         self.paused = False
+        # The calls that wait for a paused process to resume, as (function, arguments).
         self._inbox: list[tuple[Callable[..., object], Any]] = []
 
     def dispatch(self, function: Callable[..., object], *arguments: Any) -> None:

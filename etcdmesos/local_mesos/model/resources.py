@@ -146,6 +146,7 @@ class Resources:
 
     def scalar(self, name: str) -> float:
         """Return the total amount of the scalar resource `name`, whether reserved or not."""
+        # Scalars are stored in thousandths.
         return sum(n for kind, n in self.scalars.items() if name_of(kind) == name) / 1000
 
     def kinds(self) -> list[str]:
@@ -155,6 +156,7 @@ class Resources:
             name = name_of(kind)
             return (
                 isinstance(kind, TaggedKind),
+                # Rank 9 puts custom resources after the standard ones.
                 _NAME_ORDER.index(name) if name in _NAME_ORDER else 9,
                 kind,
             )
@@ -209,7 +211,7 @@ def total(parts: Iterable[Resources]) -> Resources:
 
 
 def parse(resources: Iterable[JsonView]) -> Resources:
-    """Parse a JSON list of `Resource`.
+    """Parse a JSON list of `Resource`.  Scalars become thousandths, which is Mesos' precision.
 
     Raises ValueError for types other than scalar and ranges.
     """
@@ -364,6 +366,7 @@ def _resource_error(item: JsonView) -> str | None:
         return f"Invalid {value_type.lower()} resource"
     if value_type == "SCALAR":
         value = float(item["scalar"]["value"])
+        # Mesos keeps three decimals.  It accepts 0, but not a value that only rounds to 0.
         return "Invalid scalar resource: value <= 0" if value and round(value * 1000) <= 0 else None
     if value_type == "RANGES":
         pairs = sorted(_parse_ranges(item))

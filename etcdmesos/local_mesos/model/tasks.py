@@ -174,6 +174,7 @@ class Task:
 
 
 def _status_for_state(status: JsonView) -> Json:
+    """Reduce a TaskStatus to the fields that the /state endpoint shows."""
     result: Json = {"state": status["state"], "timestamp": status.get("timestamp", 0.0)}
     if "labels" in status:
         result["labels"] = status["labels"].get("labels", [])
@@ -335,5 +336,5 @@ class Machine(Protocol):
         ...
 
     def delete_volume(self, kind: str) -> None:
-        """Delete the contents of a destroyed volume."""
+        """Delete the contents of the destroyed volume whose resource key is `kind`."""
         ...

@@ -21,7 +21,7 @@ _SECONDS_MAX = 2**63 / 1e9
 
 
 def framework_error(info: Json, suppressed: Iterable[str]) -> str | None:
-    """Return why a framework cannot subscribe with this FrameworkInfo, or None."""
+    """Return why a framework cannot subscribe with this info and `suppressed` roles, or None."""
     multi_role = has_capability(info, "MULTI_ROLE")
     if multi_role and "role" in info:
         return "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable"
@@ -198,6 +198,7 @@ def offers_error(offer_ids: list[str], offers: dict[str, str]) -> str | None:
 
 def protobuf_text(value: JsonView, indent: str = "") -> str:
     """Return a message in protobuf's text format, which Mesos uses in error messages."""
+    # Rank 9 puts the fields without a fixed position last.
     names = sorted(value, key=lambda name: _FIELD_ORDER.index(name) if name in _FIELD_ORDER else 9)
     lines = []
     for name in names:
