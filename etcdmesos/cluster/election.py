@@ -140,7 +140,7 @@ class Election:
     def _poll_delay(self) -> float:
         """Return the seconds until ZooKeeper is polled again.
 
-        A leader polls before it could expire.
+        The active scheduler polls no later than the time at which its session could expire.
         """
         interval = self._timeout() / _POLLS_PER_SESSION_TIMEOUT
         if self._leading_session is None:
@@ -205,7 +205,7 @@ class Election:
         return session
 
     def _gain_leadership(self, session: int) -> None:
-        """Post LeadershipGained, unless this scheduler already leads and is not suspended."""
+        """Announce that this scheduler leads, if it was just elected or has regained ZooKeeper."""
         if self._leading_session is not None and not self._suspended:
             return
         self._leading_session = session

@@ -75,14 +75,14 @@ def look_again_after_agent_change(context: Context, affected: Callable[[Member],
 
 
 def look_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
-    """Check the members' disks for their missing data at once, if `blocker` waits for that."""
+    """If `blocker` says that a recovery waits for members' missing data, check their disks now."""
     if blocker is None or blocker.code is not Code.LOOKING_FOR_DATA:
         return context
     return _look_now(context, blocker.about["members"])
 
 
 def _look_now(context: Context, names: Collection[str]) -> Context:
-    """Forget that the data of the members `names` was just missed, and check their disks now."""
+    """Check the disks of the members `names` for their missing data again, at once."""
     return _reschedule_looks(context, names, context.now)
 
 

@@ -164,7 +164,7 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
 
 
 def _revive_for_restarts(context: Context, restart_hosts: frozenset[str]) -> Context:
-    """Revive offers when a host is newly needed, because a member is due to restart there.
+    """Send REVIVE if `restart_hosts`, the hosts on which members must restart, has a new entry.
 
     Otherwise Mesos would withhold that host's offer for a while if it was just declined.
     """

@@ -93,7 +93,7 @@ def _handle_probe_denied(context: Context, name: str, view: MemberView) -> Conte
 
 
 def _handle_signing_failure(context: Context, _command: c.Command) -> Context:
-    """Keep the error for the status.  The executor repeats its request for a certificate."""
+    """Store why a certificate could not be signed, for the status.  The executor will ask again."""
     return context.update(certificate_failure=_error_message(context))
 
 
@@ -179,7 +179,7 @@ def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
 
 
 def _handle_destroy_volumes_result(context: Context, command: c.Command) -> Context:
-    """After a failure, arrange for the volumes to be destroyed when they are next offered."""
+    """If destroying volumes has failed, arrange to try again when Mesos next offers them."""
     assert isinstance(command, c.DestroyVolumes)
     if isinstance(context.event, e.CommandDone):
         return context

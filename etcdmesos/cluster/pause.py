@@ -8,7 +8,7 @@ from etcdmesos.cluster.state.model import Context
 def end_pause(context: Context) -> Context:
     """End the operator's pause of the scheduler.
 
-    Timeouts of members that failed start only now.
+    Members that failed during the pause get their full timeout before they are replaced.
     """
     return context.update_record(pause=None).update(disconnected_since={})
 

@@ -62,6 +62,7 @@ def plan_uninstall(context: Context) -> Context:
 
 
 def _stop_tasks(context: Context, tasks: Iterable[StopTask]) -> Context:
+    """Kill each of `tasks`, if the safety rules (`gate`) allow it."""
     for task in tasks:
         context = gate.stop_task(context, task)
     return context

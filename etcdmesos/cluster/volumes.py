@@ -170,6 +170,7 @@ def volumes_need_offers(model: Model, now: float) -> bool:
     volumes = model.record.volumes_left
     if not volumes:
         return False
+    # Also look once an hour, because a volume's agent may return at any time.
     in_first_minute_of_hour = unix_now % 3600 < 60
     if model.record.uninstalling or in_first_minute_of_hour:
         return True
@@ -221,7 +222,7 @@ def _check_for_gone_agents(context: Context) -> Context:
 
 
 def _destroy_offered(context: Context, offer: Offer) -> Context:
-    """Use `offer` to destroy those former members' volumes and reservations that may safely go."""
+    """Destroy former members' volumes and reservations in `offer`, if the safety rules allow it."""
     released = gate.release_resources(context, offer)
     if released is None:
         return context

@@ -98,7 +98,7 @@ def forward_to_follower(context: Context, _command: Command | None = None) -> Co
 
 
 def _note_caught_up(context: Context) -> Context:
-    """Remember that the change log's watch has reached a serving member's newest revision.
+    """Remember that the change log has caught up with the revision of the member that it watches.
 
     This is noted with the scheduler's epoch and the cluster ID, so it no longer counts after a
     failover or a reseed.

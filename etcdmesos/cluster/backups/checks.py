@@ -120,7 +120,10 @@ def handle_restorable_checked(context: Context) -> Context:
 def _update_follower_logs(
     context: Context, check: CheckRestorable, event: RestorableChecked
 ) -> Context:
-    """Tell the change log's writer which segments were found at the target, and which are lost."""
+    """Pass the result of a backup check to the change log's writer (the follower).
+
+    It learns which log files are stored, and whether any that it wrote have disappeared.
+    """
     follower = context.model.follower
     known_logs = follower.older
     if any(name in known_logs and known_logs[name] != runs for name, runs in event.logs.items()):
@@ -136,7 +139,7 @@ def _update_follower_logs(
 
 
 def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
-    """Use a list of backups that was read from the target, and report if it lacks the newest."""
+    """Use a freshly read list of the stored backups, and report if the newest backup is missing."""
     # The list should have the backup that is already reported as lost, or else the newest so far.
     newest = next(backups_with_quorum(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
@@ -157,7 +160,7 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 
 def reread_catalogue_soon(context: Context) -> Context:
-    """Read the catalogue again soon, because the target's file system may be mounted by then."""
+    """List the stored backups again soon: missing ones may reappear once their disk is mounted."""
     view = context.model.backups
     return context.update(
         backups=evolve(view, next_list_at=min(view.next_list_at, context.now + RETRY_SECONDS))
@@ -182,7 +185,10 @@ def _launch_fault(model: Model, now: float) -> Fault | None:
 
 
 def _report_fault(context: Context, fault: Fault) -> Context:
-    """Report `fault`, and request a backup if that may repair it and has not failed too often."""
+    """Report a fault in the stored backups, and request a new backup if that may repair it.
+
+    No more are requested once `MAX_REPAIR_BACKUPS` backups in a row have not helped.
+    """
     context = _update_checks(context, fault=fault.text)
     if not fault.backup_helps:
         return _update_checks(context, repairs=0)

@@ -85,7 +85,7 @@ def look_for_timelines(context: Context) -> Context:
 
 
 def plan_endings(context: Context) -> Context:
-    """Save the backups that forbid starting an empty cluster, as theirs may have been lost.
+    """Record which backups of an earlier, possibly lost cluster forbid starting an empty one.
 
     `unended` has the newest backup of each cluster that was neither uninstalled nor replaced.  If
     the operator has abandoned such a cluster, mark it as uninstalled at the backup target.

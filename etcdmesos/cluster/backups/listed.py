@@ -77,7 +77,7 @@ def without_backup(context: Context, name: str) -> Context:
 
 
 def _replace_in_catalogue(context: Context, name: str, *added: Manifest) -> Context:
-    """Remove the backup `name` from the catalogue, finished or not, and insert `added`."""
+    """Remove the backup `name`, finished or not, from the list of backups, and insert `added`."""
     catalogue = context.model.backups.catalogue
     if catalogue is None:
         return context

@@ -57,7 +57,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
 
 
 def _backup_purpose(model: Model, run: BackupRun) -> str:
-    """Return why the backup `run` is taken, for the manifest's `reason`."""
+    """Return why the backup `run` is taken, for its manifest.  By default it is a scheduled one."""
     reseed = model.record.reseed
     # The backup saves the data that a restore is about to replace.
     if run.is_undo and reseed is not None and reseed.point is not None:

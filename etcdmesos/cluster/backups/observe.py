@@ -83,7 +83,10 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
 
 
 def handle_upload_prepared(context: Context) -> Context:
-    """Start sending the snapshot now that its upload is prepared, unless no backup waits for it."""
+    """Move the backup on to sending its snapshot, now that the storage is ready for the upload.
+
+    If no backup waits for this upload any more, abandon the upload.
+    """
     event = event_of(context, e.UploadPrepared)
     run = context.model.backups.run
     if run is None or run.stage is not BackupStage.OPENING:

@@ -58,7 +58,7 @@ must differ."""
 
 
 def plan_backups(context: Context) -> Context:
-    """Read the catalogue if that is due, and continue the backup in progress or start a new one."""
+    """List the stored backups if that is due, and continue the backup in progress or start one."""
     settings = context.model.settings.backups
     if settings is None:
         return context

@@ -43,10 +43,10 @@ def _unlisted(
 
 
 def plan_log_listing(context: Context) -> Context:
-    """List the next batch of log folders, if the cluster serves.
+    """List the change log files of the next few backups, to learn which times can be restored.
 
-    This waits until new segments go to the newest backup's folder, and until segments that may come
-    from a corrupt member are marked as suspect at the target.
+    This waits until new segments go to the newest backup's folder, segments that may come from a
+    corrupt member are marked as suspect, and the cluster serves.
     """
     model, follower = context.model, context.model.follower
     if not model.settings.change_log_interval or not (unlisted := unlisted_logs(model)):

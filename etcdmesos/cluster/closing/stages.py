@@ -43,7 +43,7 @@ def plan_closing(context: Context) -> Context:
 
 
 def _plan_open(context: Context) -> Context:
-    """Handle an alarm that stops writes for a move, although the cluster should be writable.
+    """Handle an etcd alarm that blocks writes for a move, although the record has no such move.
 
     If the alarm is another cluster's, it came with a restored snapshot, and is disarmed.  If it is
     this cluster's, the record lost the move when it was rebuilt, so the move is saved again.
@@ -80,9 +80,10 @@ def _plan_storing(context: Context, closure: Closure) -> Context:
 
 
 def _plan_closed(context: Context, closure: Closure) -> Context:
-    """Keep the cluster read-only for a move, and store any change that the backup target lacks.
+    """Check that a cluster which was made read-only for a move still is, and is fully backed up.
 
-    If nothing has changed but writes may be possible, raise the etcd alarm that stops them again.
+    If the backup target lacks a change, go back to storing it.  Otherwise, if writes may be
+    possible, raise the etcd alarm that stops them again.
     """
     follower = context.model.follower
     written_after_closing = follower.tail is not None and follower.tail.last > closure.revision

@@ -88,10 +88,10 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
 
 
 def _request_current_comparison(context: Context) -> Context:
-    """Request a comparison of the members' hashes if the alarms or voters changed since the last.
+    """Request a comparison of the members' hashes, unless one began after the alarms last changed.
 
-    If a majority agrees but a voter returned no hash, compare again soon, because the CORRUPT alarm
-    may be blocking writes.
+    A change of the serving voters counts too.  If a majority agrees but a voter returned no hash,
+    compare again soon, because the CORRUPT alarm may be blocking writes.
     """
     since = context.model.comparison.repair_state_changed_at
     if majority_agrees(context.model):

@@ -44,7 +44,7 @@ Otherwise one short outage could be reported, because backups cause extra compar
 
 
 def plan_comparison(context: Context) -> Context:
-    """Ask the serving voters for their hashes, if a comparison is due."""
+    """Ask the serving voters for hashes of their data, if a check for corruption is due."""
     model, view = context.model, context.model.comparison
     if not model.settings.compare_interval or model.under_way(HashMembers):
         return context
@@ -70,7 +70,7 @@ def plan_comparison(context: Context) -> Context:
 
 
 def comparable_voters(model: Model, now: float) -> list[Member]:
-    """Return the voters that can be asked for a hash.
+    """Return the serving voters whose data can be hashed: those not corrupt or defragmenting.
 
     The list is empty while the cluster does not serve, and during a reseed or restore.
     """
@@ -83,7 +83,7 @@ def comparable_voters(model: Model, now: float) -> list[Member]:
 
 
 def handle_members_hashed(context: Context) -> Context:
-    """Compare the hashes that the members returned, and mark those that differ a second time."""
+    """Compare the members' data hashes, and mark as corrupt those that differ twice in a row."""
     event, model = event_of(context, MembersHashed), context.model
     if not model.may_change_record or event.cluster_id != model.record.cluster_id:
         return _finish_without_result(context, "the cluster has changed")

@@ -24,10 +24,11 @@ from etcdmesos.cluster.state.model import Context, Model
 
 
 def suspect_log_from(context: Context, member: str) -> Context:
-    """Save that the change log may be wrong since `member` last had the majority's hash.
+    """Save which part of the change log may be wrong, because `member` may be corrupt.
 
-    If that time is unknown, the range starts at the newest backup with an agreed hash, or else at
-    the oldest backup.  Nothing is saved if the whole range was read from other members.
+    It starts where the member last had the majority's hash.  If that is unknown, it starts at the
+    newest backup with an agreed hash, or else at the oldest backup.  Nothing is saved if that whole
+    part was read from other members.
     """
     model = context.model
     cluster_id = model.record.cluster_id

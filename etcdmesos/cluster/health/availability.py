@@ -38,7 +38,7 @@ next ping, then five pings without an answer."""
 
 
 def update_availability(context: Context) -> Context:
-    """Store the current availability, so that later steps know when its state began."""
+    """Store the cluster's availability (healthy, down, etc.), to remember since when it applies."""
     current = availability(context.model, context.now)
     if current is context.model.availability:
         return context
@@ -202,7 +202,10 @@ def _without_writes(model: Model, now: float) -> State:
 
 
 def _state_began_at(model: Model, state: State, now: float) -> float:
-    """Return when clients entered `state`, which may be before the scheduler noticed it."""
+    """Return the time at which the cluster's availability became `state`.
+
+    An outage or a member's failure began before it was noticed.  Any other state begins `now`.
+    """
     if state is State.DOWN:
         return writes_stopped_at(model, now)
     if state is State.AT_RISK and model.availability.state is State.HEALTHY:
@@ -222,7 +225,7 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
 
 
 def failed_voters(model: Model, now: float) -> list[Member]:
-    """Return the voters that are known not to serve, except those that were stopped on purpose."""
+    """Return the voters that do not serve, unless they were stopped on purpose or barely probed."""
     return [
         member
         for member in voters(model.record)

@@ -61,7 +61,11 @@ def _sends_snapshot(model: Model, member: Member, health: MemberHealth) -> bool:
 def _stalled_since(
     view: MemberView, health: MemberHealth, peers: list[MemberView], now: float
 ) -> float | None:
-    """Return since when the member has had work to do without finishing any, or None."""
+    """Return since when the member has been stuck, or None if it is not.
+
+    It is stuck if its database is blocked, or if it lags behind the commit index and applies
+    nothing.
+    """
     since = now if view.stalled_since is None else view.stalled_since
     if health.database_blocked:
         # Its applied index proves nothing, because a test write does not touch the database.

@@ -71,7 +71,7 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
 
 
 def _election_probe_interval(model: Model, view: MemberView, now: float) -> float | None:
-    """Return the shorter probe interval of a member whose leader is about to change, or None.
+    """Return a shorter probe interval if the member expects a new leader, or None for the usual.
 
     Such a member has no leader, or names a leader that has exited or lost its quorum.
     """
@@ -172,6 +172,7 @@ def _next_round_at(now: float, interval: float, jitter: float) -> float:
 
     def delayed(multiple: float) -> float:
         """Return the start of the round at `multiple`: that time plus a pseudo-random delay."""
+        # The fractional parts of the golden ratio's multiples are spread evenly from 0 to 1.
         return multiple + interval * jitter * (round(multiple / interval) * GOLDEN_RATIO % 1)
 
     current_round_at = delayed(now // interval * interval)

@@ -80,7 +80,7 @@ def _check_executor_command(model: Model, command: orders.Message) -> None:
 
 
 def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
-    """Raise InvariantBroken unless `command` fits the saved reseed and its stage."""
+    """Raise InvariantBroken unless the executor `command` fits the saved reseed and its stage."""
     reseed = model.record.reseed
     if reseed is None or (command.epoch, command.generation) != (
         model.record.epoch,
@@ -101,7 +101,7 @@ def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
 
 
 def _check_discard(model: Model, command: Discard) -> None:
-    """Raise InvariantBroken if it is too early to delete the data that a reseed set aside."""
+    """Raise InvariantBroken if it is too early to delete the old data kept from before a reseed."""
     if model.record.reseed is not None:
         raise InvariantBroken("data that was set aside would be deleted during a reseed")
     deletes_files = bool(command.before)  # with 0, the command only lists them

@@ -12,9 +12,9 @@ from etcdmesos.cluster.state.record import Leftover
 
 
 def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
-    """Apply `changes` to the in-memory observations of the task that keeps a former member's data.
+    """Update what the scheduler remembers about the task that keeps a former member's data.
 
-    The observations of tasks that no longer keep any data are dropped.
+    `changes` are the fields to set.  Entries of tasks that no longer keep any data are dropped.
     """
     model = context.model
     current_views = {

@@ -14,7 +14,10 @@ from etcdmesos.mesos.resources import Resource, as_unreserved, claim_of, merge_s
 
 
 def former_members_using_capacity(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
-    """Return the former members whose data makes one agent's `offers` too small for a member."""
+    """Return the former members whose kept data takes up resources on the agent of `offers`.
+
+    The result is empty if the agent is known to be too small for a new member even without them.
+    """
     # A claim is the label that reserves resources for one member.
     kept_claims = {model.record.claim_of(name) for name in kept_data_hosts(model)}
     offered_claims = {

@@ -56,7 +56,10 @@ stop altogether, because an offer is the only sign from Mesos that the machine h
 
 
 def handle_leftover_status(context: Context) -> Context:
-    """Apply the update of a task that keeps a former member's data: save its sandbox or exit."""
+    """Handle a Mesos status update of a task that keeps a former member's data.
+
+    Save the sandbox of a running task, or that the task has exited and whether it found the data.
+    """
     status = event_of(context, TaskUpdated).status
     model = context.model
     leftover = model.record.leftover_of_task(status.task_id)

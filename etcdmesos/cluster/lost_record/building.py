@@ -173,9 +173,9 @@ def _listed_members(
 def _leftovers_to_keep(
     model: Model, remains: Remains, unlisted: Iterable[Leftover], record: Record
 ) -> Iterator[Leftover]:
-    """Yield the data directories to keep of members that etcd no longer lists.
+    """Yield the data to keep of `unlisted`, the members that etcd's member list no longer has.
 
-    They may have writes that the cluster lacks.
+    It may have writes that the cluster lacks.  Data that seems to have been deleted is skipped.
     """
     readable_data = copy_reports(model)
     unused_volumes = {volume.name for volume in remains.volumes}

@@ -61,10 +61,10 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
 
 
 def missing_copies(model: Model) -> tuple[str, ...]:
-    """Return the members whose data is unread, and may be newer than any data read so far.
+    """Return the members whose data directory must still be read to rebuild the lost record.
 
-    Reading a majority of the listed members is not enough: a reseed may have started a later
-    cluster from any one of the others.
+    Each may be newer than any read so far.  Reading a majority of the listed members is not enough:
+    a reseed may have started a later cluster from any one of the others.
     """
     reports = copy_reports(model)
     newest = newest_copy(reports)

@@ -179,7 +179,10 @@ def _no_quorum_confirms(model: Model, remains: Remains, blocker: Reason) -> bool
 
 
 def _begin_reading_copies(context: Context, remains: Remains) -> Context:
-    """Switch to an interim record that lists the sandboxes and volumes to read, if any."""
+    """Start to rebuild the lost record from the members' sandboxes and volumes, if there are any.
+
+    An interim record without members lists them, so that tasks can be launched to read them.
+    """
     record = empty_record(context.model, remains)
     copies = possible_copies(context.model, remains, record, context.now)
     if not copies:

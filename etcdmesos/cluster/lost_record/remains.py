@@ -36,12 +36,12 @@ class Remains:
 
     @property
     def servers(self) -> list[tuple[ListedTask, Labels]]:
-        """Return the tasks that were launched to run etcd."""
+        """Return (task, labels) for each task launched to run etcd, not just to read data."""
         return [(task, labels) for task, labels in self.tasks if not labels.reads_only]
 
     @property
     def running(self) -> list[tuple[ListedTask, Labels]]:
-        """Return the tasks whose etcd may be running."""
+        """Return (task, labels) for each etcd task that Mesos does not list as completed."""
         return [(task, labels) for task, labels in self.servers if task in self.framework.tasks]
 
     @property

@@ -6,7 +6,7 @@ from etcdmesos.cluster.state.model import Context, without
 
 
 def reset_absence_timer(context: Context, name: str) -> Context:
-    """Forget since when the member `name` has been cut off, which postpones its replacement."""
+    """Reset the timer after which the disconnected member `name` would be replaced."""
     cut_off_since = context.model.disconnected_since
     return (
         context.update(disconnected_since=without(cut_off_since, name))

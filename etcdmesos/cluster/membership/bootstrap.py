@@ -201,7 +201,10 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
 
 
 def _launch_new_generation(context: Context, places: tuple[Placement, ...]) -> Context:
-    """Start a bootstrap: save a member for each of `places` under a new generation; launch them."""
+    """Save and launch the members of a new cluster, one for each of `places`.
+
+    The cluster gets an unused generation number, so that members of earlier attempts cannot join.
+    """
     generation = context.model.record.next_generation
     start_deadline = context.now + context.model.settings.bootstrap_limit
     return launch_members_together(
@@ -332,7 +335,10 @@ def _exited_unobserved(model: Model, member: Member) -> bool:
 
 
 def _may_have_left_data(model: Model, member: Member) -> bool:
-    """Return whether `member` may have data, although it has exited without a saved start."""
+    """Return whether the exited `member` may have data, although the record never saw it start.
+
+    It may if Mesos has forgotten tasks that did start, if it has a volume, or if its executor ran.
+    """
     if _started_task_is_gone(model):
         return True
     task_statuses = tuple(statuses(model, member))

@@ -72,7 +72,10 @@ def _member_to_contact(model: Model, state: Assessment) -> Member:
 def _continue_addition(
     context: Context, change: MembershipChange, listing: MemberList, state: Assessment
 ) -> Context:
-    """Launch the learner once etcd lists it.  Abandon it if it can no longer be launched."""
+    """Ask etcd to add the new learner, and launch its task once etcd lists it.
+
+    Abandon the learner if it can no longer be launched, or if the request has failed too often.
+    """
     model = context.model
     member = model.record.member(change.member)
     assert member is not None

@@ -80,6 +80,6 @@ def drain_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _drain_of(model: Model, member: Member, now: float) -> ClientDrain | None:
-    """Return the unexpired wait for clients to move off `member`, or None."""
+    """Return the drain of `member`, in which its clients move to others, or None if it has none."""
     drain = model.client_drain
     return drain if drain and drain.member == member.name and now < drain.expires_at else None

@@ -18,9 +18,9 @@ from etcdmesos.etcd.errors import is_certificate_error
 
 
 def restart_expired_members(context: Context) -> Context:
-    """Mark the next voter with expired certificates for a restart, and kill its task.
+    """Kill the task of the next voter with expired certificates, so that it restarts with new ones.
 
-    The mark is `Member.renewal`.  `relaunch.py` then launches the new task.
+    `Member.renewal` saves why it is restarted.  `relaunch.py` then launches the new task.
     """
     model = context.model
     now = context.now

@@ -174,7 +174,10 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
 
 
 def _start_prepared_change(context: Context, upcoming: NextChange, state: Assessment) -> Context:
-    """Start the membership change `upcoming`.  If none is needed, start a planned restart."""
+    """Start `upcoming`: a removal or promotion, or adding a learner on Mesos or outside it.
+
+    If it is blocked, wait.  If it is None, no change is needed, so start any planned restart.
+    """
     match upcoming:
         case Repair():
             return _start_repair(context, upcoming)

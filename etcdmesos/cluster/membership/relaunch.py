@@ -242,7 +242,7 @@ def _restart_settings(model: Model, restart: Restartable) -> Settings:
 def _options_unknown(model: Model, restart: Restartable) -> bool:
     """Return whether the member restarts with its previous etcd, and its old options are unknown.
 
-    Release 4a3379c of the scheduler did not save etcd's options.
+    That happens if it was launched by an old scheduler (release 4a3379c), which did not save them.
     """
     return (
         restart.programs != model.settings.artifacts

@@ -101,7 +101,10 @@ def _back_off_after_failure(context: Context, member: Member) -> Context:
 
 
 def _count_failed_attempt(context: Context, member: Member) -> Context:
-    """Count a failed attempt to add a member, if `member` is a learner or has joined recently."""
+    """Back off from adding members, if the failed `member` is a learner or has joined recently.
+
+    Also remember why it failed, for the status.
+    """
     model = context.model
     settings = context.model.settings
     since = model.joining_since.get(member.name)

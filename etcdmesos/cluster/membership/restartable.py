@@ -194,10 +194,11 @@ def next_restart(model: Model, now: float) -> Restartable | None:
 
 
 def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | None:
-    """Return a problem if `member` starts a recovered cluster, and `offer` has another address.
+    """Return a problem if `member` cannot restart on `offer` because its address has changed.
 
-    etcd still lists the old address of this first member (the seed), so no member could join it.
-    Nor can the seed simply be dropped, as clients may have written to it.
+    This affects only the first member (the seed) of a reseeded or restored cluster.  etcd still
+    lists its old address, so no member could join it.  Nor can it be dropped, as clients may have
+    written to it.
     """
     listed_address = member.tasks[-1].new_address or member.host
     if member != seed_of(model.record) or offer.address == listed_address:
@@ -212,8 +213,8 @@ def _allowed_offers(
 ) -> list[Offer]:
     """Return the offers on which `member` may restart.
 
-    The agent must run no other member and no task of this member.  Its hostname must not belong to
-    another member.
+    The agent must not have another member's hostname, or run a task of this member.  With
+    `single_instance_per_agent`, it must run no other member either.
     """
     on_other_machines = (other for other in model.record.members if other.host != member.host)
     other_hostnames = {other.hostname for other in on_other_machines} - {member.hostname}

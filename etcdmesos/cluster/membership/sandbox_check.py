@@ -63,7 +63,10 @@ def check_sandboxes_of_gone_tasks(context: Context) -> tuple[Context, bool]:
 
 
 def _request_listing(context: Context, task: RecordedTask, path: str, timeout: float) -> Context:
-    """Ask the agent of `task` to list `path`, and drop the checks of former tasks."""
+    """Ask the agent of `task` to list the sandbox `path`, to see whether it has etcd's data.
+
+    The answer is awaited for `timeout` seconds.  Checks of former members' tasks are forgotten.
+    """
     model = context.model
     checks = {
         task_id: check

@@ -124,7 +124,7 @@ def _can_take_over(model: Model, member: Member, slow_member: Member, state: Ass
 
 
 def next_slow_replacement(model: Model, state: Assessment) -> tuple[Member, float] | None:
-    """Return the slow follower that will be replaced unless it recovers, and when; or None."""
+    """Return (member, time) for the next replacement of a slow follower, or None."""
     period = model.slow_period
     members = model.record.members
     allowed = model.settings.repair_slow_members and len(period.replaced) < MAX_REPLACEMENTS

@@ -35,7 +35,7 @@ def count_failed_learner(context: Context) -> Context:
 
 
 def reset_failed_learners(context: Context) -> Context:
-    """Reset the count of failed learners, after one has joined or the operator has resumed."""
+    """Forget the learners that failed to join an adopted cluster, so that more may be tried."""
     if not context.model.adoption.failed_learners:
         return context
     return context.update(adoption=AdoptionView())

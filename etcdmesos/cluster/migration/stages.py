@@ -29,7 +29,7 @@ DIAGNOSE_INTERVAL_SECONDS = 60.0
 
 
 def plan_move(context: Context) -> Context:
-    """Mark the members that a move into or out of Mesos replaces, or finish the move."""
+    """Advance a move into or out of Mesos: finish it, or mark the members that it must replace."""
     context = _forget_former_external_members(context)
     record = context.model.record
     move = record.move

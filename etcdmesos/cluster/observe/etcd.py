@@ -22,7 +22,7 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_member_probed(context: Context) -> Context:
-    """Store a successful probe's result, and save the IDs, version and revision that it shows."""
+    """Store a member's answer to a health probe, and save the IDs, version and revision in it."""
     event = event_of(context, e.MemberProbed)
     member = context.model.record.member(event.member)
     if member is None:

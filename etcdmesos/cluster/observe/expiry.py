@@ -18,7 +18,7 @@ MAX_POLL_SECONDS = 600.0
 
 
 def poll_certificate_expiry(context: Context) -> Context:
-    """Poll each executor for its certificates' expiry, more often while they need attention."""
+    """Poll each executor for its certificates' expiry, and have overdue ones renewed."""
     model = context.model
     now = context.now
     if model.settings.tls is None:
@@ -81,7 +81,7 @@ def handle_certificate_report(
 
 
 def _set_certificate_view(context: Context, member: Member, view: CertificateView) -> Context:
-    """Store `view` for the member's current task, and drop the views of former tasks."""
+    """Store what is known about the certificates of the member's task, and forget former tasks."""
     model = context.model
     kept = {
         task_id: other

@@ -221,7 +221,10 @@ def handle_offers_received(context: Context) -> Context:
 
 
 def _has_new_agent(member: Member, offers: Sequence[Offer], record: Record) -> bool:
-    """Return whether the member's machine offers its peer port under another agent ID."""
+    """Return whether the member's machine has come back with a new Mesos agent ID.
+
+    The sign is that another agent on that machine offers the member's peer port.
+    """
     machine_offers = offers_of_members_machine(offers, member, record)
     new_agent_offers = (offer for offer in machine_offers if offer.agent_id != member.agent_id)
     ranges = port_ranges(resource for offer in new_agent_offers for resource in offer.resources)

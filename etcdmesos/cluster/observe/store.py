@@ -218,7 +218,7 @@ _OBSERVED_STEPS = (MemberStep.LAUNCHING, MemberStep.JOINING, MemberStep.VOTER)
 
 
 def _same_latest_tasks(stored: Member, in_memory: Member) -> bool:
-    """Return whether the tasks of `in_memory` are the last tasks of `stored`.
+    """Return whether two versions of a member, as stored and in memory, end with the same tasks.
 
     `in_memory` may have fewer, because earlier tasks are dropped once the newest one has the data.
     """

@@ -44,7 +44,11 @@ def maintenance_is_near(model: Model, window: Unavailability | None, unix_time: 
 def places_for(
     model: Model, offers: Sequence[Offer], count: int, now: float
 ) -> tuple[Placement, ...]:
-    """Return placements on `offers` for up to `count` new members, beside the current members."""
+    """Choose agents, ports and resources from `offers` for up to `count` new members.
+
+    Agents with planned maintenance or recent failures, and ports of failed members, are less
+    preferred.
+    """
     unix_time = model.unix_time(now)
     agents_with_maintenance = {
         o.agent_id for o in offers if o.unavailability and unix_time < o.unavailability.end

@@ -279,7 +279,11 @@ def _select_agents(
     avoided: Collection[str] = (),
     leaving: Collection[str] = (),
 ) -> tuple[Candidate, ...]:
-    """Return an agent for each of up to `count` new members, among the agents that have room."""
+    """Return an agent for each of up to `count` new members, among the agents that have room.
+
+    `placed` are the existing members.  Agents are less preferred if they had a recent failure
+    (`backed_off`), seem broken (`avoided`) or are scheduled for maintenance (`leaving`).
+    """
     one_per_agent = settings.single_instance_per_agent
     occupied = {member.agent_id for member in placed} if one_per_agent else ()
     candidates = []
@@ -355,9 +359,9 @@ def _free_ports(pool: _Pool, count: int, failed_ports: frozenset[int]) -> tuple[
 
 
 def _take_placement(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> Placement:
-    """Take one member's resources out of `pool`, and return its placement.
+    """Take one member's resources out of `pool`, an agent's merged offers; return its placement.
 
-    Raises ValueError if the member does not fit.
+    `ports` are the peer, client and optional metrics port.  Raises ValueError if it does not fit.
     """
     peer_port, client_port, *metrics_ports = ports
     volume, rest = take_volume_disk(pool.resources, settings)

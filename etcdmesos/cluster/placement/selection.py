@@ -153,7 +153,11 @@ class _Search:
                     yield candidate
 
     def _rank(self, candidate: Candidate) -> tuple[bool, bool, int, int, bool, int, str]:
-        """Return the sort key of `candidate`.  The agent with the lowest key is preferred."""
+        """Return the sort key of an agent for the next member.  The lowest key is preferred.
+
+        In order: not seemingly broken, no maintenance planned, fewest members in its zone, fewest
+        on itself, no recent failure, and most spare room.
+        """
         return (
             candidate.avoided,
             candidate.leaving,
@@ -233,7 +237,10 @@ def _max_placeable(
     constraints: Sequence[Constraint],
     used_values: Sequence[Sequence[str | None]],
 ) -> int:
-    """Return an upper bound for the number of members that can be placed on `candidates`."""
+    """Return an upper bound for the number of members that fit on the agents `candidates`.
+
+    `used_values` has, for each constraint, the existing members' values, such as their racks.
+    """
     bound = sum(candidate.room for candidate in candidates)
     for index, constraint in enumerate(constraints):
         room = _room_by_value(candidates, index)
@@ -292,7 +299,7 @@ def backed_off_at(agent_failures: Mapping[str, AgentFailures], now: float) -> fr
 
 
 def avoided_at(agent_failures: Mapping[str, AgentFailures], now: float) -> frozenset[str]:
-    """Return the agents that are still in their backoff and seem broken."""
+    """Return the agents to avoid for new members, as recent failures make them seem broken."""
     return frozenset(
         agent
         for agent, history in agent_failures.items()

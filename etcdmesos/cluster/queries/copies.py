@@ -61,7 +61,7 @@ def copy_of_member(model: Model, member: Member) -> Copy:
 
 
 def copies_of_strays(model: Model) -> Iterator[Copy]:
-    """Yield each copy of the cluster's data that a running task of no member has reported."""
+    """Yield the revision and path of this cluster's data in each task that belongs to no member."""
     for task_id in model.stray_tasks():
         report = model.copies.get(task_id)
         if (
@@ -76,7 +76,7 @@ _EMPTY_CATALOGUE = Catalogue(read_at=0.0)
 
 
 def installation(model: Model) -> Installation:
-    """Return the index of the complete backups of this installation, that is, this framework ID."""
+    """Return an index of the complete backups that were taken under this Mesos framework ID."""
     return _installation(model.backups.catalogue or _EMPTY_CATALOGUE, model.record.framework_id)
 
 
@@ -189,10 +189,7 @@ def log_end(model: Model) -> int:
 
 
 def newest_kept_revision(model: Model) -> int:
-    """Return the newest revision that is not known to be lost.
-
-    The revision is in a member's data, or in a backup with its stored change log.
-    """
+    """Return the newest revision that members, or a backup plus its change log, may still have."""
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
     on_members = [copy_of_member(model, m).revision for m in members if not m.data_gone]

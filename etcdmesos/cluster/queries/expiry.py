@@ -16,7 +16,7 @@ from etcdmesos.protocol.orders import CertificateReport
 
 
 def certificate_view(model: Model, member: Member) -> CertificateView | None:
-    """Return what is known about the member's certificates, or None if no executor has any.
+    """Return what is known about the member's certificates, or None without TLS or a live task.
 
     What was learned before the last takeover (in another epoch) is ignored.
     """

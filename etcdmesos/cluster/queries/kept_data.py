@@ -45,7 +45,7 @@ def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
 
 
 def out_of_capacity(model: Model, now: float) -> bool:
-    """Return whether a new member still has no agent after all agents had time to make offers."""
+    """Return whether a new member has found no agent during two full rounds of Mesos offers."""
     since = model.offer_search.room_wanted_since
     offer_interval = model.settings.refuse  # Mesos repeats a declined offer after this time
     return since is not None and now >= since + 2 * offer_interval

@@ -42,7 +42,7 @@ RAISED_MEMORY = "raised-mem"
 
 
 def current_launch_config(record: Record, settings: Settings) -> dict[str, str]:
-    """Return the launch config of a member that is launched now."""
+    """Return the programs, resources and options that a member would get if launched now."""
     config = _launch_config(
         settings, etcd_options(record, settings), launch_tls_mode(record, settings)
     )
@@ -119,7 +119,10 @@ def _volume_entry(settings: Settings) -> str:
 
 
 def _executor_hash(artifacts: Artifacts) -> str:
-    """Return the executor's hash from its URL.  The URL's host can change, so it is ignored."""
+    """Return the executor's shortened hash, taken from its download URL `.../HASH/FILE`.
+
+    The whole URL cannot identify the executor, because its host can change.
+    """
     return artifacts.executor_uri.split("/")[-2][:HASH_DIGITS]
 
 
@@ -165,7 +168,7 @@ def _describe_change(name: str, old: str, new: str) -> str:
 
 
 def _violated_constraint(model: Model, member: Member) -> str:
-    """Return a constraint that the member's agent violates wherever the others run, or ""."""
+    """Return a placement constraint that the member's agent violates even by itself, or ""."""
     no_other_members = ()
     violated = first_violated(
         model.settings.constraints, member, no_other_members, more_to_come=True

@@ -146,7 +146,7 @@ def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
 
 
 def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reason, float]:
-    """Describe the wait for `members` to restart with their data: its reason and its deadline."""
+    """Return (reason, earliest deadline) of the wait for `members` to restart with their data."""
     members = tuple(members)
     until = min(awaited_until(model, member, now) for member in members)
     if (blocker := restart_blocker(model, now)) is not None:

@@ -37,7 +37,7 @@ class Performance:
 
     @property
     def slow_or_stuck(self) -> tuple[str, ...]:
-        """Return the voters that should not lead."""
+        """Return the voters that are slow or apply no writes, and so should not lead."""
         return self.slow + self.stuck
 
     def keeps_up(self, name: str) -> bool:
@@ -54,6 +54,7 @@ def compare_members(
     """Return which voters are stuck or slow, compared with their peers.
 
     `views` has the probe results of the voters that answer, by name.  `voters` counts all voters.
+    A voter is stuck after `stuck_after` seconds without progress.
     """
     if not any(map(_shows_symptom, views.values())):
         return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step

@@ -41,7 +41,8 @@ class Candidate:
     def rank(self, among: Iterable[Candidate]) -> tuple[int, bool, int, int]:
         """Return the sort key for choosing whose data a reseed uses.  The smallest key is best.
 
-        The newest raft log wins.  Ties go to a voter, then to the newest snapshot.
+        The newest raft log `among` the candidates wins.  Ties go to a voter, then the newest
+        snapshot.
         """
         snapshot = self.snapshot
         applied, revision = (snapshot.applied_index, snapshot.revision) if snapshot else (0, 0)

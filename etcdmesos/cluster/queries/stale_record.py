@@ -54,7 +54,10 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
 
 
 def is_newer(record: Record, name: str) -> bool:
-    """Return whether the member or task `name` has a number that `record` has not reached yet."""
+    """Return whether the member or task `name` was created after `record` was saved.
+
+    Members and tasks are numbered in order, so its number is then above those in the record.
+    """
     match = _NAME.fullmatch(name)
     if match is None:
         return False

@@ -44,7 +44,10 @@ def handle_restore_keys(context: Context) -> Context:
 
 
 def _request_backup(context: Context, *, before_restore: bool) -> Context:
-    """Queue the request for the next backup, and tell the operator when that backup will start."""
+    """Queue the request for the next backup, and tell the operator when that backup will start.
+
+    `before_restore` marks the backup as the one that can undo a restore of some keys.
+    """
     if blocker := backup_request_blocker(context.model):
         return refused(context, blocker)
     view = context.model.backups

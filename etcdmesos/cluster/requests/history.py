@@ -79,7 +79,7 @@ def _operation_name(event: OperatorAsked) -> str:
 
 
 def _arguments(event: OperatorAsked) -> dict[str, str]:
-    """Return the request's arguments that differ from their defaults, as safe, short text."""
+    """Return the request's non-default arguments as printable text, cut to 200 characters each."""
     arguments = {}
     for field in fields(type(event)):
         value = getattr(event, field.name)
@@ -100,5 +100,5 @@ def _describe(operation: str, arguments: Mapping[str, str]) -> str:
 
 
 def _requester(token_name: str) -> str:
-    """Return who made a request: the name of its API token, if it has one."""
+    """Return who made a request: the name of its API token, or "the operator" if it has none."""
     return token_name or "the operator"

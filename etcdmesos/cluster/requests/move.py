@@ -124,7 +124,7 @@ def handle_move_out(context: Context) -> Context:
 def dry_run_of_move_out(model: Model, new_member: str, now: float) -> dict[str, Any]:
     """Describe the steps that move the cluster out of Mesos.
 
-    `new_member` is NAME=PEER_URL or "".
+    `new_member` is the external member to add, as NAME=PEER_URL, or "" for none.
     """
     if blocker := phase_blocker(model.phase, MoveOutAsked) or move_out_blocker(model, new_member):
         return refused_dry_run(blocker)

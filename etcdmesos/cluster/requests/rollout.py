@@ -101,7 +101,10 @@ def _start_blocker(model: Model, now: float, *, without_backup: bool) -> Reason 
 
 
 def _start(context: Context, *, without_backup: bool) -> Context:
-    """Begin a rollout, or join the one in progress."""
+    """Handle `rollout start`: begin to update the members, unless that is already in progress.
+
+    With `without_backup`, the rollout continues even if backups fail.
+    """
     model = context.model
     if blocker := _start_blocker(model, context.now, without_backup=without_backup):
         if blocker.code is Code.UP_TO_DATE:

@@ -337,7 +337,10 @@ def choose_seed(context: Context) -> Context:
 
 
 def _record_change_log_result(context: Context, best: Candidate) -> Context:
-    """Save, for the operator, which revisions the change log recovered, and why any are missing."""
+    """Save, for the operator, which revisions the change log recovered, and why any are missing.
+
+    `best` is the surviving member that the reseed has chosen to start the new cluster.
+    """
     model = context.model
     reseed = _current_reseed(context)
     assert best.snapshot is not None

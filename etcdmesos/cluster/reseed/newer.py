@@ -98,7 +98,7 @@ def search_change_log(context: Context) -> Context:
 
 
 def _search_backup_target(context: Context, after: int) -> Context:
-    """Search the change log at the backup target for the revisions after `after`."""
+    """Search the stored change log for revisions above `after`, which a reseed could recover."""
     cluster_id = context.model.record.cluster_id
     suspect_logs = context.model.record.suspect_logs
     newest_backup = notes_of(context.model.record).newest_backup
@@ -284,10 +284,11 @@ def handle_newer_backup_damaged(context: Context, event: e.BackupDamaged) -> Con
 
 
 def drop_unpublishable_backup(context: Context) -> Context:
-    """Give up a reseed's backup-plus-change-log snapshot that could not be offered for download.
+    """Make the reseed choose its data again, because its snapshot cannot be offered for download.
 
-    The log's last revisions may have been only in the previous scheduler's memory.  After a
-    failover, the same snapshot then cannot be built again.
+    This applies only to a snapshot built from a backup plus the change log.  The log's last
+    revisions may have been only in the previous scheduler's memory, so a failover can make it
+    impossible to build that snapshot again.
     """
     reseed = context.model.record.reseed
     # `survivor_revision` is set only if the change log was applied.

@@ -105,7 +105,10 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
 def fetch_backup_command(
     model: Model, member: Member, point: RestorePoint, seconds: float
 ) -> orders.FetchBackup | None:
-    """Return the command to download the backup `point`, or None until it has a URL."""
+    """Return the command to download the backup `point`, or None until it has a URL.
+
+    `seconds` is the timeout of the download.
+    """
     if not model.restore_view.url:
         return None
     return orders.FetchBackup(
@@ -138,7 +141,7 @@ def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnaps
 
 
 def last_command_is(model: Model, member: Member, kind: type[Order]) -> bool:
-    """Return whether the last command to `member` in the current stage has the type `kind`."""
+    """Return whether the last command to `member` in the reseed's current stage is a `kind`."""
     sent = model.reseed_view.sent_commands.get(member.tasks[-1].id)
     return sent is not None and isinstance(sent.command, kind)
 

@@ -40,7 +40,10 @@ def _reseed_was_attempted(record: Record) -> bool:
 
 
 def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | None:
-    """Return the message that makes the executor delete or list files of old reseeds, or None."""
+    """Return a message that makes the executor delete the files left by old reseeds, or None.
+
+    If the scheduler does not know those files yet, the message only asks for their list.
+    """
     report = last_report(model, member)
     command = None
     if report is not None and (oldest_generation := oldest_to_keep(report.kept)):

@@ -98,9 +98,9 @@ def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
 
 
 def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
-    """Return the latest status of `seed`, which starts a new cluster, if it is from that cluster.
+    """Return the last probe result of `seed`, the first member of a reseeded or restored cluster.
 
-    If the executor has reported the new cluster's ID, the status must have the same one.
+    Return None if its probes fail, or if the result is not known to come from the new cluster.
     """
     view = model.member_view(seed.name)
     report = report_of(model, seed)
@@ -116,7 +116,7 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
 
 
 def plan_verification(context: Context, seed: Member) -> Context:
-    """Once the new cluster's first member (`seed`) leads, request its member list and a write."""
+    """Verify a new cluster once its first member (`seed`) leads: list members, test a write."""
     health = _new_cluster_health(context.model, seed)
     if health is None or health.leader != health.member_id:
         return context

@@ -256,8 +256,8 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
 def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     """Return the reseed's next step, or what to wait for, once all members have stopped etcd.
 
-    The best survivor (candidate) becomes the seed, which starts the new cluster.  First it gets a
-    snapshot if it has none, and any newer revisions from the change log are added to that.
+    The best surviving member is chosen to start the new cluster.  Before that, it gets a snapshot
+    if it has none, and any newer revisions from the change log are added to the snapshot.
     """
     stop_verdict = gate.permit(model, StopOldCluster(), now)
     if isinstance(stop_verdict, Wait):

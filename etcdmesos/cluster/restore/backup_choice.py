@@ -17,7 +17,7 @@ def accept_backup(context: Context, restore: Restore, point: RestorePoint) -> Co
 
 
 def reject_backup(context: Context, damage: e.BackupDamaged) -> Context:
-    """Tell the restore that no backup exists, or that a backup or change log segment is damaged."""
+    """Handle a failed verification of the backup to restore: it is missing, or it is damaged."""
     why = describe_damage(damage)
     no_backup_exists = not damage.name
     if no_backup_exists:

@@ -75,10 +75,11 @@ def _history_entry(context: Context, restore: Restore, seed: Member) -> Complete
 
 
 def _former_cluster_state(model: Model, point: RestorePoint) -> str:
-    """Return whether the backed-up cluster was read-only (CLOSED), so that no write is missing.
+    """Return the state of the cluster that the backup `point` is from: CLOSED, NOT_CLOSED or "".
 
-    NOT_CLOSED means that it may have writes after `point`.  "" means that there is nothing to
-    report: the restore replaces this scheduler's own cluster, or the change log is off.
+    CLOSED means that it was read-only, so no write is missing.  NOT_CLOSED means that it may have
+    later writes.  "" means that there is nothing to report: the restore replaces this scheduler's
+    own cluster, or the change log is off.
     """
     replaces_own_cluster = model.record.served
     if replaces_own_cluster:

@@ -32,7 +32,10 @@ def has_fetched_backup(model: Model, member: Member, restore: Restore) -> bool:
 def send_executor_command(
     context: Context, member: Member, restore: Restore, deadline: float
 ) -> Context:
-    """Send or repeat the member's command when that is due.  It must be done by `deadline`."""
+    """Tell the member's executor to fetch the backup by `deadline`, or to restore it.
+
+    The command is repeated at intervals, because Mesos may lose a message.
+    """
     view = context.model.restore_view
     command = _command_for(context, member, restore, deadline)
     if command is None:

@@ -32,7 +32,7 @@ from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def external_members_blocker(model: Model) -> Reason | None:
-    """Return why the scheduler cannot stop every member, or None."""
+    """Return a refusal if members run outside Mesos, where a restore cannot stop them, or None."""
     names = ", ".join(member.name for member in external_members(model.record))
     if not names:
         return None
@@ -106,7 +106,10 @@ def _request_backup_check(context: Context, request: Rollback) -> Context:
 def rollback_check_command(
     model: Model, source: Source, refused: tuple[str, ...] = ()
 ) -> CheckBackup:
-    """Return the command that finds and verifies `source` for a restore over a running cluster."""
+    """Return the command that finds and verifies `source` for a restore over a running cluster.
+
+    `refused` names damaged backups to skip.  The check includes a trial start of etcd on the data.
+    """
     return CheckBackup(
         source=source,
         origin=required_origin(model, source),

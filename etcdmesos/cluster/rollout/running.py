@@ -195,7 +195,7 @@ def rollout_backup_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _is_obsolete(model: Model, rollout: Rollout) -> bool:
-    """Return whether the flags have changed since `rollout` stopped, and all members match them.
+    """Return whether a stopped `rollout` can be forgotten: the flags changed, and members match.
 
     A rollout that stopped because a scheduler with other flags took over is never obsolete.  That
     scheduler may be a standby that the operator forgot to update, so the operator has to decide.
@@ -258,7 +258,7 @@ def _reason_to_stop(model: Model) -> str:
 
 
 def _start_automatically(context: Context) -> Context:
-    """Start a rollout if -rolling-update is auto, unless one with these flags has stopped."""
+    """With -rolling-update=auto, start to update the outdated members of a healthy cluster."""
     model = context.model
     rollout = model.record.rollout
     if model.settings.rolling_update is not RollingUpdate.AUTO or model.phase != "healthy":

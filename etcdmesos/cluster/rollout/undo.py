@@ -170,7 +170,7 @@ def _former_artifacts(flags: Settings, former_config: Mapping[str, str]) -> Arti
 def _former_settings(
     record: Record, flags: Settings, former_config: Mapping[str, str], artifacts: Artifacts
 ) -> Settings:
-    """Return the settings `flags` with the values of `former_config` in place of the new ones."""
+    """Return `flags` with the launch config and programs (`artifacts`) from before the rollout."""
     return evolve(
         flags,
         artifacts=artifacts,

@@ -27,7 +27,7 @@ class Budget:
 
 
 def budget(model: Model, now: float) -> Budget:
-    """Return the disruption budget's usage: the voters that are down, stopping or defragmenting."""
+    """Return the voters that are out of service: down, being killed, or defragmenting (`busy`)."""
     health = assess(model, now)
     members = voters(model.record)
     damaged = corrupt_ids(model, now)

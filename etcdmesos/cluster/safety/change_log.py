@@ -34,7 +34,7 @@ def applies(model: Model, member: Member) -> bool:
 def followed(model: Model) -> bool:
     """Return whether this scheduler kept the change log up to date while the cluster served.
 
-    The backup target then has nothing newer than `last_revision`.
+    If so, it knows the newest revision at the backup target without having to read the target.
     """
     return model.follower_caught_up_in == (model.record.epoch, model.record.cluster_id)
 

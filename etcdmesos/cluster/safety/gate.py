@@ -229,7 +229,7 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
 
 
 def _other_flags_may_help(model: Model, member: Member) -> bool:
-    """Return whether a new task for `member` would get other flags, and may be tried now.
+    """Return whether to relaunch a crashing `member`, because the scheduler's flags have changed.
 
     Without a quorum every member's data is needed.  Mesos may delete a sandbox that has no task, so
     no task is killed while another member is between two tasks.
@@ -330,7 +330,10 @@ def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: 
 
 
 def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float) -> Verdict:
-    """Grant disarming CORRUPT only after the corrupt member is removed and all voters agree."""
+    """Decide whether to disarm an etcd alarm.  NOSPACE may always be disarmed.
+
+    CORRUPT must wait until the corrupt member is removed, and all voters have the same data.
+    """
     if act.alarm.kind != CORRUPT:
         return Granted()  # etcd raises NOSPACE again if it has to
     record = model.record
@@ -468,10 +471,11 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
 
 
 def stop_task(context: Context, act: acts.StopTask) -> Context:
-    """Send a KILL for the task.
+    """Send a KILL for the task, if the safety rules allow it.
 
     Mesos does not enforce a KILL.  So `kill_again` seconds after the grace period, the KILL is
-    repeated together with a SHUTDOWN of the executor, which the agent does enforce.
+    repeated together with a SHUTDOWN of the executor, which the agent does enforce.  With
+    `act.force`, the SHUTDOWN is sent at once.
     """
     model, now = context.model, context.now
     previous = model.pending_kills.get(act.task_id)
@@ -587,7 +591,10 @@ def leftover_hold_command(model: Model, act: acts.HoldLeftover, now: float) -> o
 def seed_command(
     model: Model, member: Member, sha256: str, bump: int, now: float
 ) -> orders.Order | None:
-    """Return the command that starts a new cluster from the snapshot `sha256`, if it is granted."""
+    """Return the command that starts a new cluster from the snapshot `sha256`, or None if unsafe.
+
+    `bump` is added to the snapshot's revision, so that clients never see revisions go back.
+    """
     restorer = model.settings.artifacts.restorer
     # A scheduler without a restore tool may have taken over.  It sends nothing, and the seeding
     # stage then times out.

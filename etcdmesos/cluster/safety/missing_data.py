@@ -55,7 +55,7 @@ def _search_deadline(model: Model, due_at: float, timeout: float) -> float:
 
 
 def wait_for_more_data(model: Model, now: float) -> Wait | None:
-    """Wait for the other members' missing data after the data of one member has turned up.
+    """Return a Wait if one member's missing data has just reappeared and more may follow, or None.
 
     An operator mounts the disks one by one.  A reseed from the first disk would replace a cluster
     that is about to be intact again.

@@ -245,7 +245,10 @@ def _loss_unreported(model: Model) -> bool:
 def _would_complete_quorum(
     model: Model, members: Iterable[Member], configs: Iterable[Configuration]
 ) -> bool:
-    """Return whether some of `members` are silent, and their return would give a quorum."""
+    """Return whether some of `members` are silent, and their return would give a quorum.
+
+    `configs` are the sets of voters that etcd may be using.  A quorum in any of them counts.
+    """
     silent = frozenset(m.name for m in model.record.members if is_silent(model, m))
     returning = frozenset(member.name for member in members) & silent
     return bool(returning) and any(

@@ -20,7 +20,11 @@ LOW_INDEX_WARNING_SECONDS = 24 * 3600.0
 
 
 def auth_token_warnings(model: Model, now: float) -> Iterator[Reason]:
-    """Yield a warning if clients may hang now, and another if they may after the next recovery."""
+    """Warn if clients with an auth token from before a reseed or restore may hang.
+
+    One warning is for a recent recovery.  Another is for members whose executor may be too old to
+    prevent that next time.
+    """
     if not auth_enabled(model):
         return
     record = model.record
@@ -48,7 +52,10 @@ def _uses_simple_tokens(member: Member) -> bool:
 
 
 def _has_low_index(model: Model, member: Member) -> bool:
-    """Return whether the member shows that the current cluster's raft index was not raised."""
+    """Return whether the member's raft index is so low that no reseed or restore has raised it.
+
+    An old auth token may then name a higher index, and its requests hang until etcd reaches that.
+    """
     health = model.member_view(member.name).latest
     return (
         health is not None

@@ -130,7 +130,7 @@ def _backup_run_json(run: BackupRun) -> dict[str, Any]:
 
 
 def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """Yield a history text for each change to the backups, and whether it is a warning."""
+    """Yield (text, is_warning) for each backup event between two models, for the history."""
     change_log_changed = after.follower is not before.follower
     if change_log_changed:
         yield from change_log_changes(before, after)

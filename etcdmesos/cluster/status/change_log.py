@@ -64,7 +64,7 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 
 def change_log_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """Yield a history text for each change in the log's state, and whether it is a warning."""
+    """Yield (text, is_warning) for each change log event between two models, for the history."""
     old_log = before.follower
     log = after.follower
     backup_just_requested = log.requested_at > old_log.requested_at and log.requests

@@ -61,7 +61,7 @@ def _result_reason(result: Defragmented) -> Reason:
 
 
 def defrag_changes(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:
-    """Yield a reason for each change in the defragmentation, and whether it is a warning."""
+    """Yield (reason, is_warning) if a defragmentation has begun, finished a member, or ended."""
     old_run = before.defrag
     run = after.defrag
     if run is None or run is old_run:

@@ -59,7 +59,7 @@ class HistoryEntry:
     """Facts for the timeline and for incidents; openapi.yaml describes them."""
 
     def supersedes(self, earlier: HistoryEntry) -> bool:
-        """Return whether this entry makes `earlier` outdated, so that a repeat of it is news.
+        """Return whether, after this history entry, a repeat of `earlier` must be reported again.
 
         For example, a second disconnection is reported if there was a reconnection in between.
         Warnings do not supersede each other, and neither do requests to stop a task.

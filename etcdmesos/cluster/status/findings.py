@@ -129,6 +129,7 @@ class Finding:
 
 
 def _finding(kind: FindingKind, reason: Reason, member: str = "") -> Finding:
+    """Return a problem to show in `status`.  Without `member`, it is about the whole cluster."""
     return Finding(kind=kind, member=member, text=str(reason), reason=reason)
 
 

@@ -207,9 +207,10 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
 
 
 def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]:
-    """Predict the model once Mesos reports the silent voters as unreachable, and when that is.
+    """Return (future model, time) for the moment when Mesos reports the silent voters unreachable.
 
-    A voter that is silent without any reported failure has probably lost its machine.
+    A voter that is silent without any reported failure has probably lost its machine.  If there is
+    no such voter, return `model` and `now`.
     """
     silent = [
         member for member in voters(model.record) if is_silent_without_report(model, member, now)

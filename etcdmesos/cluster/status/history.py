@@ -142,11 +142,13 @@ def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _backup_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a history entry for each backup event between the models `before` and `after`."""
     for text, warning in backup_changes(before, after):
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=text, warning=warning)
 
 
 def _defrag_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a history entry if a defragmentation has begun, finished a member, or ended."""
     for reason, warning in defrag_changes(before, after):
         text = join_reasons([reason])
         code = str(reason.code)

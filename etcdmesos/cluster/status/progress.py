@@ -61,6 +61,7 @@ class Progress:
         return {"what": self.what, "steps": steps}
 
     def _state_of_step(self, index: int) -> str:
+        """Return "done", "now" or "next" for the step `index`.  `self.at` is the current step."""
         if index < self.at:
             return "done"
         return "now" if index == self.at else "next"
@@ -326,6 +327,7 @@ def _rollback_progress(model: Model) -> Progress | None:
 
 
 def _uninstall_progress(model: Model, _now: float) -> Progress:
+    """Return the steps of the uninstall for `status`, and how many of them are done."""
     steps = ["stop the tasks", "remove the framework from Mesos"]
     if model.settings.run_mode is RunMode.UNINSTALL:
         steps.append("delete the record")

@@ -32,7 +32,10 @@ def proxy_list(proxies: Sequence[SeenProxy], unix_now: float) -> list[dict[str, 
 
 
 def proxy_certificate_warning(proxies: Sequence[SeenProxy], unix_now: float) -> Reason | None:
-    """Return one warning for all expired certificates, or else for all that expire soon."""
+    """Return one warning for the proxies whose certificates have expired.
+
+    If there are none, warn about those that expire soon.  Return None if there are none either.
+    """
     codes = {"expired": Code.PROXY_CERTIFICATE_EXPIRED, "expiring": Code.PROXY_CERTIFICATE_EXPIRES}
     for state, code in codes.items():
         if affected := [proxy for proxy in proxies if _certificate_state(proxy, unix_now) == state]:

@@ -116,7 +116,7 @@ def _measuring_reasons(model: Model, _reseed: Reseed, _now: float) -> Iterator[R
 
 
 def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
-    """Yield which members have yet to stop their etcd, or else what blocks the next stage."""
+    """Yield which members the reseed still has to stop, or else what blocks its next stage."""
     if pending := _names(not_held(model)):
         yield Reason(Code.WAITING_FOR_HOLD, members=pending)
         return

@@ -115,7 +115,10 @@ def _fetching_reasons(model: Model, restore: Restore, _now: float) -> Iterator[R
 
 
 def _seeding_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
-    """Yield which check the restored member has yet to pass, and why it is not discarded yet."""
+    """Yield that the restore waits for its new member to serve, and which check is still failing.
+
+    If it would be unsafe to give that member up, yield the reason for that too.
+    """
     yield Reason(
         Code.WAITING_FOR_RESTORED, member=_seed_name(model), **_chosen_point_fields(restore)
     )
@@ -273,12 +276,12 @@ def _describe_skipped_backups(details: RestoreDetails) -> str:
 
 
 def _lease_fields(restored: Source | RestorePoint) -> dict[str, Any]:
-    """Return the JSON field that says that leased keys are left out, or {} if they are kept."""
+    """Return the JSON field for a restore that omits keys with leases, or {} if it keeps them."""
     return {"without_leased": True} if restored.without_leased else {}
 
 
 def _as_of_fields(point: RestorePoint | None) -> dict[str, str]:
-    """Return JSON fields for when the cluster had the chosen revision, and for any caveat."""
+    """Return JSON fields with the time of the data to restore and any warning, or {} if unknown."""
     return {} if point is None else {"as_of": iso_ms(point.taken_at), "caveat": point.caveat}
 
 

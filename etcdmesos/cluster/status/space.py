@@ -53,7 +53,7 @@ def reseed_space_warnings(model: Model, now: float) -> Iterator[tuple[str, Reaso
 
 
 def _growth_outlook(seconds_left: float | None) -> Reason:
-    """Say roughly when the database will be full.  None means that its growth is unknown."""
+    """Say roughly when the database will be full.  `seconds_left` is None if that is unknown."""
     if seconds_left is None:
         return Reason(Code.GROWTH_UNKNOWN)
     if math.isinf(seconds_left):

@@ -15,7 +15,10 @@ from etcdmesos.cluster.status.leftovers import kept_until
 
 
 def volumes(model: Model, now: float) -> list[dict[str, Any]]:
-    """Return the field `volumes` of /stats: the volumes of current and former members."""
+    """Return the field `volumes` of /stats: the volumes of current and former members.
+
+    If the record has none, it may have been lost, so list the volumes of earlier frameworks.
+    """
     # The size is 0 for a member that keeps its data in the sandbox.
     recorded = [row for row in _recorded_volumes(model, now) if row["size"]]
     return recorded or list(_volumes_of_lost_record(model))

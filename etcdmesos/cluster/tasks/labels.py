@@ -124,6 +124,7 @@ class Labels:
 
     @property
     def auto_compaction(self) -> str:
+        """Return the auto-compaction setting that the task was launched with, or ""."""
         return self.texts.get(AUTO_COMPACTION, "")
 
     @property

@@ -62,7 +62,8 @@ def new_member(
 ) -> Member:
     """Return the voter `etcd-<number>` of a new cluster, with its first task at `place`.
 
-    The number must never have been used.  `launched_at` is a Unix time.
+    The number must never have been used.  `launched_at` is a Unix time, and `launched_with` is the
+    launch config to save with the task.
     """
     # Reuse the fields of a new learner, although the first members start as voters.
     launched = advance_member(new_learner(place, number, generation, settings), "launched")

@@ -45,7 +45,10 @@ def plan_kills(context: Context) -> Context:
 
 
 def stop_tasks(context: Context, members: Iterable[Member], *, force: bool = False) -> Context:
-    """Kill those tasks of `members` that the safety rules (`gate`) allow to be killed."""
+    """Kill those tasks of `members` that the safety rules (`gate`) allow to be killed.
+
+    With `force`, their executors are shut down at once, instead of only after an ignored KILL.
+    """
     for act in _stop_acts(context.model, members, force=force):
         context = gate.stop_task(context, act)
     return context
