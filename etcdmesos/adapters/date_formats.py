@@ -32,9 +32,9 @@ _FORMATS = (
 
 
 def standard_form(text: str, *, local: bool) -> str:
-    """Return `text` in the standard form, or "" if its format is unknown.  Raises ValueError.
+    """Return the date `text` as `2026-12-28 10:25:00 ZONE`, or "" if its format is unknown.
 
-    If `local` is true, the text may use the abbreviations of this machine's time zone.
+    With `local`, this machine's zone abbreviations are accepted.  Unknown ones raise ValueError.
     """
     text = " ".join(text.split())
     matches = (re.fullmatch(form, text, re.ASCII | re.IGNORECASE) for form in _FORMATS)

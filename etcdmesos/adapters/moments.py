@@ -61,6 +61,7 @@ class ClockChange(ValueError):
     """
 
     def __init__(self, text: str, near: Moment) -> None:
+        """`text` is the error message.  `near` is an approximation of the ambiguous time."""
         super().__init__(text)
         self.near = near
 

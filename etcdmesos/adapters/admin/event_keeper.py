@@ -79,6 +79,7 @@ class StoredEvents:
     """The stored copy of one EventLog.  Only one thread may call `save`."""
 
     def __init__(self, events: EventLog, store: HistoryStore) -> None:
+        """Prepare to save `events` in `store`, split into pieces of about PIECE_BYTES."""
         self._events = events
         self._store = store
         self._position = 0
@@ -176,6 +177,7 @@ class StoredEvents:
             ):
                 self._remove(names[0])
             elif spared and pieces[spared[-1]].size < PIECE_BYTES:
+                # Add the oldest piece's commands to the last spared piece, which has room.
                 self._keep_commands(spared[-1], oldest)
             else:
                 self._keep_commands(oldest)
@@ -193,6 +195,7 @@ class StoredEvents:
             self._remove(name)
 
     def _remove(self, name: str) -> None:
+        """Delete one piece of the stored event history."""
         assert self._pieces is not None
         self._store.remove(name)
         del self._pieces[name]
@@ -221,7 +224,7 @@ class EventKeeper:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start saving past and future events when this scheduler becomes active.  Never blocks."""
+        """Start the thread that saves events.  Call this once this scheduler is active."""
         if self._thread is None:
             stored = StoredEvents(self._events, self._store)
             self._thread = threading.Thread(

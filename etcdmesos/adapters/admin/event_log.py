@@ -103,6 +103,7 @@ class Entry:
 
 
 def _parse_global_id(global_id: str) -> tuple[str, int]:
+    """Split an event's ID into the scheduler process's random ID and the serial number."""
     match = _GLOBAL_ID.fullmatch(global_id)
     if match is None:
         raise ValueError(f"{global_id[:40]!r} is not the id of an event")
@@ -125,6 +126,7 @@ class EventLog:
     """A bounded, thread-safe log of events, which also tracks operators' unfinished requests."""
 
     def __init__(self) -> None:
+        # A random ID of this process, which keeps event IDs unique across schedulers.
         self.origin = secrets.token_hex(4)
         self._lock = threading.Condition()
         self._numbers = itertools.count(1)
@@ -132,10 +134,11 @@ class EventLog:
         """The position of the latest added or repeated event."""
         self._entries: dict[str, Entry] = {}
         """The entries by their global ID, oldest first."""
+        # The operators' unfinished requests, by ID.
         self._orders: dict[str, Order] = {}
         self._counts: Counter[HistoryKind] = Counter()
         self._series: dict[tuple[HistoryKind, str, bool], _Series] = {}
-        """The events that are watched for repeats.  The least recently seen comes first."""
+        """The repeats of each event by (kind, text, is a warning), least recently seen first."""
 
     def add(self, event: HistoryEntry, now: float, at: datetime | None = None) -> bool:
         """Add `event`, and return whether it should also be written to the scheduler's log.

@@ -26,7 +26,7 @@ _DOWN, _AT_RISK, _UNKNOWN = State.DOWN.value, State.AT_RISK.value, State.UNKNOWN
 
 
 def incidents(events: Sequence[Event], record: Record, now: float) -> list[dict[str, Any]]:
-    """Return the incidents in `events`, oldest first.  `now` is a Unix time."""
+    """Summarise each period in which the cluster was at risk or down, up to the Unix time `now`."""
     events = sorted([*events, *_unlogged_recoveries(events, record)], key=_time)
     summaries = [_summarise_incident(verdicts, events, now) for verdicts in _periods(events)]
     _add_lost_writes(summaries, events)
@@ -153,10 +153,12 @@ def _report(incident: Mapping[str, Any], cluster: str) -> str:
 
 
 def _ends_incident(verdict: Event) -> bool:
+    """Return whether an availability event shows that the cluster is no longer down or at risk."""
     return _state(verdict) not in (_DOWN, _AT_RISK, _UNKNOWN)
 
 
 def _state(verdict: Event) -> str:
+    """Return the cluster's state, such as "down", from an availability event."""
     return str(verdict["about"]["state"])
 
 

@@ -135,10 +135,11 @@ class ClusterLeases:
     """The leases of the running cluster's keys."""
 
     def __init__(self) -> None:
+        # The first key seen with each lease, by lease ID.
         self._first_keys: dict[int, bytes] = {}
 
     def collect(self, entries: Iterable[Entry]) -> Iterator[Entry]:
-        """Yield `entries`, and remember their leases."""
+        """Pass `entries` through, and note the first key of each lease for `read_ttls`."""
         for entry in entries:
             if entry.lease and len(self._first_keys) <= MAX_LEASES:
                 self._first_keys.setdefault(entry.lease, entry.key)

@@ -68,6 +68,7 @@ class Reading:
     @classmethod
     def parse(cls, text: str, at: float) -> Self:
         """Parse etcd's /metrics, which was read at `at`.  Raises ValueError for any other text."""
+        # A size of -1 means that this metric has not been seen.
         totals = {"writes": 0.0, "db_bytes": -1.0}
         commits = {}
         for name, upper_bound, value in _LINE.findall(text):
@@ -182,7 +183,7 @@ class Series:
             self._put(number, _Interval(1, new.writes_per_second, new.commit_seconds, new.db_bytes))
 
     def _put(self, number: int, interval: _Interval) -> None:
-        """Store `interval`, and drop those that are `max_intervals` or more away from it."""
+        """Store `interval` under its sequence `number`, and drop those too far from it in time."""
         self._intervals[number] = interval
         # Also delete future intervals, which exist if the clock was turned back.
         for old in [
@@ -229,7 +230,11 @@ class LoadMonitor:
         store: HistoryStore | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`tls_identity` is the client identity for members that use TLS."""
+        """`snapshot` returns the scheduler's model and the time.
+
+        `store` keeps the measurements for the next scheduler.  `tls_identity` is for members that
+        use TLS.
+        """
         self._snapshot = snapshot
         self._store = store
         self._tls_identity = tls_identity
@@ -241,7 +246,7 @@ class LoadMonitor:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start measuring when this scheduler becomes active.  Returns at once."""
+        """Start the measuring thread.  Call this once this scheduler is active."""
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name="measuring", daemon=True)
             self._thread.start()

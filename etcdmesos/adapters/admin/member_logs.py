@@ -92,9 +92,9 @@ class MemberLogs:
         before: bool = False,
         offset: int | None = None,
     ) -> dict[str, Any]:
-        """Read a log of the member's current task.  Raises Refused.
+        """Read the log of `process` ("executor" or "etcd") in the member's task.  Raises Refused.
 
-        If `before` is true, read that of its previous task instead.
+        `before` selects the member's previous task.  Without `offset`, the last lines are read.
         """
         model, _now = snapshot()
         task = find_log_task(model, member, before=before)

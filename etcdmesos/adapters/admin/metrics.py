@@ -35,7 +35,10 @@ class Metrics(Exporter):
         phases: Sequence[str],
         proxies: Callable[[], Sequence[SeenProxy]] = tuple,
     ) -> None:
-        """`phases` lists all possible phases, so that each has a series from the start."""
+        """`snapshot` returns the scheduler's model and the time, and `proxies` the known proxies.
+
+        `phases` lists all phases of a cluster, so that each has a series from the start.
+        """
         super().__init__(GROUPS)
         self._snapshot = snapshot
         self._events = events
@@ -43,6 +46,7 @@ class Metrics(Exporter):
         self._proxies = proxies
 
     def _samples(self) -> Iterator[Sample]:
+        """Yield every metric as (name, value, *labels)."""
         model, now = self._snapshot()
         yield "build_info", 1, VERSION
         yield from _one_of("role", ROLES, report.role(model))
@@ -96,6 +100,7 @@ def _health(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[
 
 
 def _members(model: Model, now: float) -> Iterator[Sample]:
+    """Yield each member's metrics as (name, value, *labels)."""
     for row in report.members(model, now):
         yield "member_serving", row["serving"], row["name"], row["hostname"]
         yield "member_db_bytes", row["dbSize"], row["name"], row["hostname"]
@@ -111,6 +116,7 @@ def _members(model: Model, now: float) -> Iterator[Sample]:
 
 
 def _backups(model: Model, now: float) -> Iterator[Sample]:
+    """Yield the backup metrics as (name, value), if backups are enabled."""
     if (stats := backups.backup_stats(model, now)) is None:
         return
     yield "backup_failures_in_a_row", stats["failures_in_a_row"]

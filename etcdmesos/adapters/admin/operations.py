@@ -307,6 +307,10 @@ class Operator:
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
     def __init__(self, post: Post[Event]) -> None:
+        """`post` sends an event to the controller.
+
+        Each request is numbered to match its answer.
+        """
         self._post = post
         self._lock = threading.Lock()
         self._numbers = itertools.count(1)
@@ -354,6 +358,7 @@ class Operator:
             self._deliver(_shutdown_answer(number))
 
     def _deliver(self, answer: AnswerOperator) -> None:
+        """Wake the thread that waits for `answer`, unless it has timed out."""
         with self._lock:
             waiting = self._waiting.pop(answer.number, None)
         if waiting is not None:

@@ -22,7 +22,7 @@ class RecentProxies:
         self._snapshot = snapshot
         self._lock = threading.Lock()
         self._entries = OrderedDict[tuple[str, ...], tuple[float, SeenProxy]]()
-        """Each proxy with the time of its last request, oldest first."""
+        """(Time of the last request, proxy) by (IP address, host, listen address), oldest first."""
 
     def add(self, header: str, address: str) -> None:
         """Keep the status report that a proxy at `address` has sent in an HTTP header.

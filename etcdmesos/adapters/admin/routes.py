@@ -167,10 +167,11 @@ class LeaderRelay:
     """A standby's relay to the active scheduler.  It sends one request at a time."""
 
     def __init__(self, snapshot: Snapshot, tls_identity: IdentityProvider | None = None) -> None:
-        """With `tls_identity`, schedulers use HTTPS."""
+        """`snapshot` returns this scheduler's model.  With `tls_identity`, requests use HTTPS."""
         self._snapshot = snapshot
         self._tls_identity = tls_identity
         self._lock = threading.Lock()
+        # (Time of the request, HTTP status, body) by URL.
         self._cache: dict[str, tuple[float, int, bytes]] = {}
 
     def answer(self, http_request: Request) -> Response:
@@ -240,6 +241,7 @@ def admin_app(
     v1 = v1_app(snapshot, operator, tokens, events, phases, logs, measured, leased, proxies.current)
 
     def stats(request: Request) -> Response:
+        """Serve GET /stats, and keep the status report that a proxy sends in a header."""
         if request.client and (header := request.headers.get(proxy_report.HEADER)):
             proxies.add(header, request.client.host)
         # Every proxy polls this route, so its cost must not grow with the number of proxies.

@@ -49,6 +49,7 @@ def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], 
             )
 
     def log_step(event: Event, before: Model, step: Step[Model, Record]) -> None:
+        """Log the history entries, reasons for waiting and commands of one controller step."""
         now = time.monotonic()
         for entry in entries_of_step(events, event, before, step, now):
             if events.add(entry, now):
@@ -84,6 +85,7 @@ class WaitLogLimiter:
     """Remembers which reasons for waiting were logged lately."""
 
     def __init__(self) -> None:
+        # For each reason for waiting: when it first appeared, and when it was last logged.
         self._since: dict[Code, float] = {}
         self._logged_at: dict[Code, float] = {}
 

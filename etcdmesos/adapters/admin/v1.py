@@ -62,6 +62,7 @@ def v1_app(
     """Return the application for /v1.  It takes the arguments of `admin_app`, and the proxies."""
 
     def json_handler(body: Callable[..., Any]) -> Callable[[Request], Response]:
+        """Return a request handler that serves `body(model, now)` as JSON."""
         return lambda _: Json(body(*snapshot()))
 
     def get_events(request: Request) -> Response:
@@ -80,6 +81,7 @@ def v1_app(
         return Json(logs.answer(request, snapshot, tokens))
 
     def get_leftover_snapshot(request: Request) -> Response:
+        """Serve the snapshot that an agent still keeps of a former member."""
         authenticate(request, tokens, "the data of former members is not shown")
         if logs is None:
             raise Refused(404, "this scheduler does not serve sandboxes")
@@ -88,6 +90,7 @@ def v1_app(
         )
 
     def get_leased_keys(request: Request) -> Response:
+        """Serve a preview of how a restore would change the keys that have leases."""
         authenticate(request, tokens, "keys are not shown")
         restore = _query_parameters(
             request, next(entry for entry in OPERATIONS if entry.name == "restore")
@@ -106,6 +109,7 @@ def v1_app(
     watch = Watch(lambda: v1.status(*snapshot(), proxies()), events)
 
     async def get_watch(request: Request) -> Response:
+        """Stream the status and the events, or just the one that `?only=` names."""
         missed, only = _requested_events(request, events), request.query_params.get("only")
         if only not in (None, *WATCH_FILTERS):
             raise HTTPException(400, f"only={only[:40]!r}: must be {' or '.join(WATCH_FILTERS)}")

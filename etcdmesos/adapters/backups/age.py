@@ -81,6 +81,7 @@ def encrypt(
     start = b""
     while (header := _HEADER.match(start)) is None:
         start += next(stream)
+    # An age file has a header, a nonce, and the data in chunks that each carry a tag.
     chunks = max(1, math.ceil(size / _CHUNK_BYTES))
     total = header.end() + _NONCE_BYTES + size + chunks * _TAG_BYTES
     return total, itertools.chain([start], stream)

@@ -60,7 +60,7 @@ class BackupPort(Port):
         wall_clock: Callable[[], float] = time.time,  # noqa: TID251
         cache: CatalogueCache | None = None,
     ) -> None:
-        """`opener` opens the folder of that cluster, and may raise TargetFailed."""
+        """`post` delivers the results.  `opener` opens the backup folder of `cluster`."""
         super().__init__(post, OrderedWorker("backups"), {DeleteBackup: OrderedWorker("retention")})
         self._opener = opener
         self._cluster = cluster
@@ -69,6 +69,7 @@ class BackupPort(Port):
         self._opened: tuple[Target, BackupRepository] | None = None
 
     def _carry_out(self, command: Command) -> Event:
+        """Execute `command`.  After a listing, update the index file that caches the manifests."""
         target, repository = self._open_target()
         event = carry_out(command, target, repository)
         if isinstance(event, CatalogueRead):

@@ -137,6 +137,7 @@ class CatalogueReader:
                 )
             )
         )
+        # Leave out the newest backups' files, and the results of drills that found a fault.
         files = {
             name: content
             for name, (content, decoded) in cache.files.items()
@@ -181,12 +182,15 @@ class CatalogueReader:
         )
 
     def _files_to_retry(self, only: Recheck | None) -> set[str]:
-        """Return the unreadable files to try again: all, or the newest few if `only` is set."""
+        """Return the unreadable files to retry: all, or the newest few in a partial recheck."""
         files = sorted(self._cache.unreadable)
         return set(files if only is None else files[-UNCACHED_MANIFESTS:])
 
     def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
-        """Return the error for each listed snapshot that is known or found to be unavailable."""
+        """Return the errors of unavailable snapshots, by file name.
+
+        Those that `only` names or that are due for a retry are opened.  Other errors are cached.
+        """
         cached_errors = self._cache.unreadable
         to_open = self._files_to_retry(only) | {
             name + SNAPSHOT_SUFFIX for name in (only.snapshots if only else ())

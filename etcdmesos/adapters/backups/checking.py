@@ -39,6 +39,7 @@ class _SegmentListings:
     """A view of the change log for one check.  It lists each folder once, and reads no segment."""
 
     def __init__(self, log: ChangeLog, unusable: Collection[str]) -> None:
+        """`unusable` has the paths of the segments that are known to be missing or damaged."""
         self.listed = cache(log.extents)
         self._unusable = unusable
 
@@ -58,6 +59,7 @@ class _SegmentListings:
         return ()
 
     def listings(self, folders: Sequence[str]) -> list[Sequence[Extent]]:
+        """Return the usable change log segments of each of `folders`, in the same order."""
         return [self.usable(folder) for folder in folders]
 
     def read(self, *_: object) -> Segment:
@@ -78,7 +80,7 @@ class Checker:
         keys: age.PrivateKeys = age.NO_KEYS,
         lists_deleted: bool = False,
     ) -> None:
-        """`lists_deleted` is true if the target's listings may name deleted files."""
+        """`keys` decrypt sample segments.  Set `lists_deleted` if listings may be out of date."""
         self._target = target
         self._reader = CatalogueReader(target, cluster, cache)
         self._log = ChangeLog(target, keys)
@@ -87,6 +89,7 @@ class Checker:
         self._lists_deleted = lists_deleted
         self._unusable: set[str] = set()
         """The paths of segments that are listed, but missing or damaged."""
+        # Counts the checks, so that each samples other segments.
         self._round = 0
 
     def carry_out(self, command: Command) -> Event:
@@ -199,7 +202,7 @@ class CheckPort(Port):
     close_seconds = 0.0
 
     def __init__(self, post: Post[Event], opener: Callable[[], Checker]) -> None:
-        """`opener` may raise TargetFailed."""
+        """`opener` creates the Checker for the first command, and may raise TargetFailed."""
         super().__init__(post, OrderedWorker("backup-checks"))
         self._opener = opener
         self._checker: Checker | None = None

@@ -104,6 +104,7 @@ def rehearse(
     log_failure = ""
 
     def fetch(path: Path) -> None:
+        """Download the snapshot to `path`, and note how far the change log could be applied."""
         nonlocal log_revision, log_failure
         try:
             if with_log:
@@ -241,7 +242,7 @@ class DrillPort(Port):
         *,
         cache: CatalogueCache | None = None,
     ) -> None:
-        """`opener` opens the folder of that cluster, and may raise TargetFailed."""
+        """`opener` opens the backup folder of `cluster`.  `keys` decrypt its backups."""
         super().__init__(post, OrderedWorker("drills"))
         self._repository: Callable[[], BackupRepository] = lambda: BackupRepository(
             opener(), cluster, wall_clock, keys, cache

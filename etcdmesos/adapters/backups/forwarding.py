@@ -46,7 +46,8 @@ class ForwardingBackupPort(BackupPort):
         certificate: bytes,
         cache: CatalogueCache | None = None,
     ) -> None:
-        """`intake` is served at `address` (http://host:port), and with TLS under `certificate`."""
+        """`intake` receives the executors' uploads at this scheduler's `address`
+        (http://host:port), over TLS with `certificate`."""
         super().__init__(post, opener, cluster, cache=cache)
         self._intake = intake
         self._address = address
@@ -116,6 +117,7 @@ class _Upload:
     def __init__(
         self, upload_target: UploadTarget, recipients: tuple[str, ...], seconds: float
     ) -> None:
+        """`recipients` are the public keys to encrypt for.  `seconds` limits the upload."""
         self.upload_target = upload_target
         self._recipients = recipients
         self._deadline = time.monotonic() + seconds

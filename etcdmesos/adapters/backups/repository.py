@@ -74,9 +74,10 @@ class BackupRepository:
         self._reader = CatalogueReader(target, cluster, cache or CatalogueCache())
 
     def new_name(self, origin: str, generation: int, epoch: int) -> str:
-        """Return a name for a backup that starts now.
+        """Return an unused name for a backup that starts now, even if the clock was set back.
 
-        The name is not in the last listing, even if the clock was set back.
+        It includes the framework ID's hash (`origin`), the cluster's generation, and the
+        scheduler's epoch.
         """
         seconds = self._wall_clock()
         while True:

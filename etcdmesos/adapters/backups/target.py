@@ -120,6 +120,7 @@ def delete_each(files: Sequence[str], delete: Callable[[str], None]) -> None:
     """Call `delete` for every file, from several threads.  Raises what `delete` raises."""
 
     def delete_share(first: int) -> None:
+        """Delete one thread's share of the files: every Nth, starting at index `first`."""
         for file in files[first::_DELETE_THREADS]:
             delete(file)
 

@@ -376,7 +376,7 @@ class BackupUpload(Port):
             self._current_backup = ""
 
     def _send(self, command: SendBackup, stop: threading.Event) -> Event:
-        """Upload the command's snapshot file if it names one, or else a new snapshot of etcd."""
+        """Upload the existing snapshot file `command.kept`, or else a new snapshot of etcd."""
         limits = Limits(idle=command.idle_seconds, total=command.seconds)
         if command.kept is not None:
             return self._send_kept(command, command.kept, limits, stop)

@@ -261,6 +261,7 @@ class Authority:
         return b"".join(map(_pem, (signed, *intermediates)))
 
     def _authority_key_identifier(self) -> x509.AuthorityKeyIdentifier:
+        """Return the key identifier in this CA's certificate, or else derive one from its key."""
         try:
             own = self._certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
         except x509.ExtensionNotFound:

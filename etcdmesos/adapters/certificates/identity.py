@@ -154,6 +154,7 @@ def _handshake_in_memory(identity: Identity, client_context: ssl.SSLContext) -> 
         to_client, to_server, server_hostname=identity.server_name or None
     )
     server = server_context.wrap_bio(to_server, to_client, server_side=True)
+    # A TLS handshake takes two round trips.
     for side in (client, server, client, server):
         with suppress(ssl.SSLWantReadError):
             side.do_handshake()
@@ -198,6 +199,7 @@ def identity_from_files(
         return last_valid
 
     def tls_identity() -> Identity:
+        """Return the files' identity.  With `keep_valid`, fall back on the last valid one."""
         nonlocal logged_problem
         try:
             identity = read()

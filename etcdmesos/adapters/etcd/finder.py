@@ -90,7 +90,11 @@ class Finder:
     def _list_members(
         self, urls: Sequence[str], statuses: Iterable[MemberHealth | GatewayError]
     ) -> tuple[MemberList, str]:
-        """Return the member list, confirmed by a quorum, and the cluster version."""
+        """Return the member list, confirmed by a quorum, and the cluster version.
+
+        `statuses` has each URL's status or error.  Raises GatewayError if they name several
+        clusters.
+        """
         cluster_ids = set()
         failures = {}
         for url, status in zip(urls, statuses, strict=True):
@@ -138,8 +142,10 @@ class Finder:
         return ""
 
     def _inspect_member(self, url_by_id: Mapping[str, str], entry: ListedMember) -> FoundMember:
-        """Find a client URL at which `entry` responds, read its settings, and test its peer
-        URLs."""
+        """Find a client URL at which `entry` responds, read its settings, and test its peer URLs.
+
+        `url_by_id` has the client URLs that the operator gave, by member ID.
+        """
         member = FoundMember(
             id=entry.id, name=entry.name, peer_urls=entry.peer_urls, learner=entry.learner
         )

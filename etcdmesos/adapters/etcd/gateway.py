@@ -102,6 +102,7 @@ class Gateway:
     max_response_bytes: int = DEFAULT_MAX_RESPONSE_BYTES
 
     def __attrs_post_init__(self) -> None:
+        """Raise BadUsage unless `client_url` is a valid URL."""
         host_and_port(self.client_url)
 
     def status(self) -> MemberHealth:
@@ -131,6 +132,7 @@ class Gateway:
     def _status(self, token: str) -> MemberHealth:
         """Call Status.  If it is denied or hangs, use etcd's HTTP endpoints that need no login."""
         deadline = Deadline.from_now(self.timeout)
+        # Give Status only part of the timeout, to leave time for the fallback.
         share = _STATUS_SHARE_WITH_TOKEN if token else _STATUS_SHARE
         status_deadline = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
         try:
@@ -215,6 +217,7 @@ class Gateway:
 
     def check_read_access(self, deadline: Deadline | None = None) -> None:
         """Do a minimal linearizable read.  Raises GatewayError if it is denied or fails."""
+        # The key is a zero byte in base64.  It does not need to exist.
         self.call("/v3/kv/range", {"key": "AA==", "countOnly": True}, deadline)
 
     def _read_with_quorum(self, deadline: Deadline) -> str:

@@ -94,6 +94,7 @@ class _Reader:
         self._http2 = http2
         self._readable = select.poll()
         self._readable.register(connection, select.POLLIN)
+        # Buffers: received HTTP/2 frames, their unpacked payload, and output for the socket.
         self._frames = bytearray()
         self._data = bytearray()
         self._unsent = bytearray()

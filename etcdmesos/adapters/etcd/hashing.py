@@ -167,7 +167,7 @@ class Hasher:
             self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **alarm_fields})
 
     def _call(self, method: str, request: Mapping[int, int | bytes]) -> Message:
-        """Call the gRPC `method` with these protobuf fields, and check who responds."""
+        """Call the gRPC `method` with these protobuf fields, and check which cluster responds."""
         response = self.with_token(partial(self._send, method, encoded(request)))
         if self.cluster_id not in ("", f"{_header(response).number(_CLUSTER_ID):016x}"):
             raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")

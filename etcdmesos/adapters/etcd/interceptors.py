@@ -166,6 +166,7 @@ class LoginInterceptor(
         self._pause_until = 0.0
         self._login_error: grpc.RpcError | None = None
         """The error with which etcd last rejected the credentials."""
+        # There is no token yet, so this is the first login.
         self._renew_token("")
 
     def _renew_token(self, rejected_token: str) -> None:

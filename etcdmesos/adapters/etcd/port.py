@@ -129,6 +129,11 @@ class EtcdAdapter(_MemberPort):
         external_tls_identity: IdentityProvider | None = None,
         trial: TrialMember | None = None,
     ) -> None:
+        """The timeouts are for status calls, write probes and membership calls, in that order.
+
+        `parallel` limits concurrent calls.  `external_tls_identity` is for members outside Mesos,
+        and `trial` issues a certificate to test whether those would accept a new peer.
+        """
         super().__init__(post, _Pool(parallel), user, tls_identity, external_tls_identity)
         self._trial = trial
         self._probe_timeout = probe_timeout
@@ -140,12 +145,12 @@ class EtcdAdapter(_MemberPort):
         self._worker.do(self._import_progress_probe)
 
     def submit(self, command: Command, /) -> None:
-        """Start `command` without blocking."""
+        """Start `command` without blocking.  The first one also triggers the import of gRPC."""
         self._import_due.set()
         super().submit(command)
 
     def _interrupt_commands(self) -> None:
-        # Wake the import job, so that closing does not have to wait for it.
+        # The port is closing.  Wake the delayed import of gRPC, so that it ends at once.
         self._import_due.set()
 
     def _import_progress_probe(self) -> None:
@@ -312,6 +317,7 @@ class EtcdMaintenance(_MemberPort):
         tls_identity: IdentityProvider | None = None,
         external_tls_identity: IdentityProvider | None = None,
     ) -> None:
+        """Call etcd as `user`.  `external_tls_identity` is for members outside Mesos."""
         super().__init__(
             post, OrderedWorker("etcd-maintenance"), user, tls_identity, external_tls_identity
         )
@@ -319,6 +325,7 @@ class EtcdMaintenance(_MemberPort):
         self._timeout = timeout
 
     def _carry_out(self, command: Command) -> Event:
+        """Defragment a member, disarm an alarm, or use an alarm to stop or allow writes."""
         if isinstance(command, Defragment):
             return MemberDefragmented(sizes=self._defragment(command))
         assert isinstance(command, DisarmAlarm | StopWrites | AllowWrites)
@@ -367,11 +374,13 @@ class EtcdHashing(_MemberPort):
         tls_identity: IdentityProvider | None = None,
         external_tls_identity: IdentityProvider | None = None,
     ) -> None:
+        """Call etcd as `user`.  `external_tls_identity` is for members outside Mesos."""
         super().__init__(
             post, OrderedWorker("etcd-hashing"), user, tls_identity, external_tls_identity
         )
 
     def _carry_out(self, command: Command) -> Event:
+        """Hash each member's data at one revision, so that the controller can compare them."""
         assert isinstance(command, HashMembers)
         hashers = {target.member: self._hasher(target, command) for target in command.members}
         hashes, positions, failures = hash_members(hashers, command.stall)

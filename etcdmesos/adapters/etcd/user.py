@@ -130,6 +130,7 @@ class EtcdUser:
         login = self._start_or_join_login(lambda: authenticate(name, password))
         if access_error is None:
             if self._token_rejected:
+                # A member does not know the current token, so a short wait is worthwhile.
                 wait([login], seconds / 2)
             return  # use the current token until the login finishes
         try:
@@ -147,7 +148,7 @@ class EtcdUser:
             return self._login
 
     def _log_in(self, authenticate: Callable[[], tuple[str, str]], login: Future[None]) -> None:
-        """Get a token, and complete the future `login`.  Pause logins after wrong credentials."""
+        """Get a token, and complete the future `login`.  Pause logins if the password is wrong."""
         try:
             self._token, self._cluster_id = authenticate()
             self._token_issued_at = time.monotonic()

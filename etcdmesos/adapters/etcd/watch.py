@@ -64,7 +64,10 @@ class Watch:
         user: EtcdUser | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """Start the watch without blocking."""
+        """Start a thread that passes each revision above `after` to `on_revisions`.
+
+        It also fetches the TTLs of the leases that are queued in `ttls`.
+        """
         self._client_url = client_url
         self._decoder = WatchDecoder(cluster_id)
         self._tls_identity = tls_identity

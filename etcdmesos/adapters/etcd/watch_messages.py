@@ -31,7 +31,10 @@ class WatchDecoder:
 
     def __init__(self, cluster_id: str) -> None:
         self._header_start = encoded({_CLUSTER_ID: int(cluster_id, 16)})
-        """The first bytes of every header: etcd writes fields in the order of their numbers."""
+        """The bytes with which the header of each response from this cluster must start.
+
+        etcd writes fields in the order of their numbers, and the cluster ID comes first.
+        """
 
     def revisions(self, message: bytes) -> list[DecodedRevision]:
         """Decode a WatchResponse, and group its events by revision.

@@ -134,6 +134,7 @@ class WatchedMember:
                 self._client_url, "/metrics", deadline, tls_identity=self._tls_identity
             ).body
         except GatewayError as error:
+            # Ignore the error only if this URL may simply lack /metrics.
             if self._has_metrics or error.outcome is Outcome.UNREACHABLE:
                 raise
             return 0

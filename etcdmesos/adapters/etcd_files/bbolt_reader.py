@@ -47,6 +47,7 @@ class Reader:
         self.meta = last_transaction(descriptor)
         if self.meta.pages * self.meta.page_size > os.fstat(descriptor).st_size:
             raise bbolt.damaged_file_error("it is truncated")
+        # (File offset, value) of each bucket's entry in the root bucket, by name.
         self._buckets = {
             name: (offset + value_offset, value)
             for offset, leaf in self._leaves_below(self.meta.root)

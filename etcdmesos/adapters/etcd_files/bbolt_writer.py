@@ -24,6 +24,7 @@ class Writer:
         self.page_size = page_size
         self._file = file
         self._pages = bbolt.META_PAGES
+        # The root page of each finished bucket, by name.
         self._roots: dict[bytes, int] = {}
         file.seek(self._pages * page_size)
 
@@ -38,7 +39,7 @@ class Writer:
         self.add_bucket(name, tree)
 
     def finish(self) -> int:
-        """Complete the file, and return its size."""
+        """Write the root bucket and the two meta pages, and return the file's size."""
         buckets = Tree(self, bbolt.IS_BUCKET)
         buckets.extend(
             (name, bbolt.BUCKET.pack(root, 0)) for name, root in sorted(self._roots.items())
@@ -66,6 +67,7 @@ class Tree:
     """The pages of one bucket.  Names must be added in ascending order."""
 
     def __init__(self, writer: Writer, flags: int = 0) -> None:
+        """`flags` are set on each entry: IS_BUCKET in the root bucket, and otherwise none."""
         self._writer = writer
         self._flags = flags
         self._levels: list[list[tuple[bytes, int]]] = []
@@ -74,7 +76,7 @@ class Tree:
         """How many children a branch gets.  A branch with longer names than the first overflows."""
 
     def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
-        """Copy a leaf of another file."""
+        """Append a leaf page copied from another bbolt file.  `first_name` is its first key."""
         count = bbolt.PAGE.unpack_from(leaf)[2]
         page = self._writer.add_page(bbolt.IS_LEAF, count, leaf[bbolt.PAGE.size :])
         self._link(0, first_name, page)

@@ -74,6 +74,7 @@ def encoded(fields: Mapping[int, int | bytes]) -> bytes:
 
 
 def _as_varint(number: int) -> bytes:
+    """Encode a protobuf varint: seven bits per byte, with the top bit set if more bytes follow."""
     return (
         bytes([number])
         if number < 0x80

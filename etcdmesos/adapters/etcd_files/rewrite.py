@@ -252,6 +252,7 @@ def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
 def _copy_buckets(
     source: Reader, writer: Writer, names: Iterable[bytes], emptied: Collection[bytes]
 ) -> None:
+    """Copy the bbolt buckets `names`, but leave out the entries of those in `emptied`."""
     for name in sorted(names):
         writer.add_entries(name, () if name in emptied else source.entries(name))
 
@@ -260,6 +261,7 @@ class _Leases:
     """The leases of the source, and those added.  Without its lease a key would never expire."""
 
     def __init__(self, table: sqlite3.Connection, source: Reader) -> None:
+        """Load the leases of the snapshot `source` into the temporary SQLite `table`."""
         self._table = table
         self._unflushed_ttls: dict[int, int] = {}
         self.keys_with_unknown_ttl: dict[int, int] = {}
@@ -335,6 +337,7 @@ class _Log:
     """Converts revisions of the change log into entries of etcd's key bucket."""
 
     def __init__(self, revision: int, leases: _Leases) -> None:
+        """Continue after the snapshot's `revision`, and record new leases in `leases`."""
         self.revision = revision
         """The last revision that has been converted."""
         self._leases = leases

@@ -120,6 +120,7 @@ class ArtifactServer:
         return f"http://{bracketed(advertised_host)}:{self._advertised_port or self.port}"
 
     async def _handle_download(self, request: Request) -> Response:
+        """Serve /SHA256/NAME: a program that an agent fetches."""
         sha256, _, name = request.path_params["path"].partition("/")
         artifact = self._artifacts.get(name)
         if artifact is None or artifact.sha256 != sha256:
@@ -162,6 +163,7 @@ def _copy_artifacts(files: Mapping[str, Path]) -> dict[str, _Artifact]:
 
 
 def _copy_artifact(name: str, path: Path) -> _Artifact:
+    """Check that `path` is an executable, and return a temporary copy with its hash."""
     if not name or "/" in name:
         raise ValueError(f"not a file name: {name!r}")
     with _open(path) as original:

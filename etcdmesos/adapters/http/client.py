@@ -133,6 +133,7 @@ class Response:
         with contextlib.suppress(RequestFailed):
             for block in self.blocks():
                 start += block
+                # A character takes up to four bytes in UTF-8.
                 if len(start) > 4 * _EXCERPT_LENGTH:
                     break
         return one_line(start)
@@ -437,6 +438,7 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
             with deadline.cancellation.watching(connection):
                 try:
                     timeout = deadline.next_timeout()
+                    # Leave time for the remaining addresses.  The last one gets all of it.
                     connection.settimeout(
                         timeout if untried == 1 else min(timeout / untried, _PER_ADDRESS_SECONDS)
                     )
@@ -513,6 +515,7 @@ def _translate_errors(
 def _request_error(
     error: Exception, timeout_message: str, deadline: _Deadline, error_class: type[RequestFailed]
 ) -> RequestFailed:
+    """Convert a socket or HTTP error into a RequestFailed with a plain message."""
     if deadline.cancellation.cancelled:
         return error_class("cancelled")
     if isinstance(error, TimeoutError):

@@ -204,6 +204,7 @@ class TimedConnection(H11Protocol):
         self._restart_request_timer()
 
     def pause_writing(self) -> None:
+        """Start checking for a stall, because the client reads more slowly than we write."""
         super().pause_writing()
         self._schedule_stall_check(self.transport.get_write_buffer_size())
 
@@ -223,6 +224,7 @@ class TimedConnection(H11Protocol):
         if self.transport.is_closing():
             return True
         cycle = self.cycle
+        # A long upload, such as a snapshot, has its own time limits.
         if cycle is not None and LONG_REQUEST in cycle.scope and not cycle.response_complete:
             return False
         return self.conn.their_state in (h11.IDLE, h11.SEND_BODY)

@@ -62,6 +62,7 @@ def _has_route(family: int, address: Any) -> bool:
 
 
 def _look_up(server: HostAndPort) -> AddressInfos:
+    """Resolve the server's name, and cache the addresses in case DNS fails later."""
     resolved: AddressInfos = socket.getaddrinfo(*server, type=socket.SOCK_STREAM)
     _cached_addresses[server] = resolved
     return resolved

@@ -65,10 +65,11 @@ class ClusterFinder(Finder):
         tls_passthrough: bool = False,
         report_headers: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
-        """`tls_identity` is for members and schedulers, and `mesos_tls_identity` for masters.
+        """`wanted` identifies the cluster.  `detector` and `credentials` give access to the master.
 
-        `list_for_user` reads the member list if `tls_identity` names one of etcd's users.  That
-        needs gRPC, which the proxy does not have.  `report_headers` are sent to the schedulers.
+        `tls_identity` is for members and schedulers, and `mesos_tls_identity` for masters.
+        `list_for_user` lists the members over gRPC, which is needed if `tls_identity` names an etcd
+        user; the proxy has no gRPC.  `report_headers` are sent to the schedulers.
         """
         self._reader = MasterReader(
             detector, credentials=credentials, tls_identity=mesos_tls_identity

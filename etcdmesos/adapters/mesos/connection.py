@@ -104,6 +104,10 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         limits: Limits,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
+        """Prepare to subscribe at the master that `detector` finds, and to report to `events`.
+
+        An empty `framework_id` registers a new framework.
+        """
         # Without failover=True, pymesos tears the framework down when the driver stops.
         super().__init__(
             events, {}, "", use_addict=False, implicit_acknowledgements=False, failover=True

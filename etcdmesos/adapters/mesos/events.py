@@ -67,6 +67,7 @@ class SubscriptionEvents:
         self._operation_error_by_task: dict[str, str] = {}
         self._lock = threading.Lock()
         self._ended = False
+        # Whether the master has accepted the subscription, and whether it has sent an ERROR.
         self.established = False
         self._refused = False
 
@@ -81,6 +82,7 @@ class SubscriptionEvents:
                 self._post(Disconnected(reason=reason, not_ready=not_ready))
 
     def _post_unless_ended(self, event: Event) -> None:
+        """Send `event` to the controller, unless the subscription has ended."""
         with self._lock:
             if not self._ended:
                 self._post(event)

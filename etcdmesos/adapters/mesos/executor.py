@@ -212,7 +212,10 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
     """One SUBSCRIBE request and, if the agent accepts it, the resulting event stream."""
 
     def __init__(self, command: Subscribe, post: Post[Event], stamps: Timestamps) -> None:
-        """Prepare the request.  Raises BadUsage if MESOS_AGENT_ENDPOINT is not host:port."""
+        """Prepare the SUBSCRIBE request.  Raises BadUsage if MESOS_AGENT_ENDPOINT is invalid.
+
+        `post` delivers the agent's events.  `stamps` gives resent updates their original times.
+        """
         super().__init__(None)
         self._agent = agent_from_environment(os.environ)
         self._master = self._agent.address.host_port
@@ -350,6 +353,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         self._post(KillAsked(task_id=event["task_id"]["value"], grace_seconds=grace))
 
     def on_acknowledged(self, event: Mapping[str, Any]) -> None:
+        """Report that the agent has acknowledged a status update, which needs no more retries."""
         uuid = base64.b64decode(event["uuid"]).hex()
         self._timestamps.forget(uuid)
         self._post(UpdateAcknowledged(task_id=event["task_id"]["value"], uuid=uuid))

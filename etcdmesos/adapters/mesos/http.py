@@ -48,7 +48,7 @@ class AnswerLost(EtcdMesosError):
 
     @property
     def certain(self) -> bool:
-        """Return whether it is certain that the request had no effect, which it never is here."""
+        """Return False, because it is not certain that the request had no effect."""
         return False
 
 

@@ -212,6 +212,7 @@ def _parse_chunk(body: Any) -> tuple[int, bytes]:
 
 
 def _parse_listing(body: Any) -> tuple[str, ...]:
+    """Return the file names, without their folders, in an agent's response to /files/browse."""
     return tuple(entry["path"].rpartition("/")[2] for entry in body)
 
 
@@ -241,6 +242,7 @@ class LastWordsReader(Port):
     close_seconds = _CLOSE_SECONDS
 
     def __init__(self, sandboxes: Sandboxes, post: Post[Event]) -> None:
+        """Read dead executors' stderr (their "last words") from `sandboxes`, on its own thread."""
         super().__init__(post, OrderedWorker("last-words"))
         self._sandboxes = sandboxes
 

@@ -185,6 +185,7 @@ class MesosScheduler(Port):
         events: SubscriptionEvents,
         superseded: Subscription | None,
     ) -> None:
+        """Start `subscription`, after a short wait for the thread of the one that it replaces."""
         if superseded is not None:
             superseded.join(_CLOSE_SECONDS)
         try:
@@ -201,6 +202,7 @@ class MesosScheduler(Port):
     def _decline_inverse(
         self, subscription: Subscription, offer_ids: Sequence[Mapping[str, Any]]
     ) -> None:
+        """Queue a call that declines inverse offers which could not be parsed."""
         logger.debug("declining inverse offers", extra={"offers": [str(o) for o in offer_ids]})
 
         self._call_best_effort(subscription, subscription.declineInverseOffer, list(offer_ids))
@@ -248,6 +250,7 @@ def _send_command(
             raise NotSent("there is no task to launch")
         case Launch(offer_ids=offer_ids, tasks=tasks):
             infos = [task_info(task, subscription.framework_id or "") for task in tasks]
+            # Only agents that report the results of operations may get operations with IDs.
             feedback_agents = (
                 _agents_with_feedback(reader, tasks) if subscription.operation_feedback else ()
             )
@@ -362,4 +365,5 @@ def _task_reference(task_id: str, agent_id: str) -> dict[str, Any]:
 
 
 def _acknowledgement(status: TaskStatus) -> dict[str, Any]:
+    """Return the fields with which an ACKNOWLEDGE call identifies the update `status`."""
     return {**_task_reference(status.task_id, status.agent_id), "uuid": status.uuid}

@@ -117,7 +117,10 @@ class EventStream(Connection):  # type: ignore[misc]
         tls_identity: IdentityProvider | None = None,
         cancellation: Cancellation | None = None,
     ) -> None:
-        """Connect to `address`, using `tls_identity` for HTTPS.  Raises StreamEnded on failure."""
+        """Connect to `address`, using `tls_identity` for HTTPS.  Raises StreamEnded on failure.
+
+        `reader` supplies the SUBSCRIBE request, and receives the events.
+        """
         self._address = address
         self._callback = reader
         self._parser = HttpParser()
@@ -222,7 +225,10 @@ class EventStream(Connection):  # type: ignore[misc]
             raise StreamEnded(f"{self._address}: {error}") from error
 
     def _process_body(self, *, at_end: bool) -> None:
-        """Dispatch the received events.  For an error response, collect its body and then raise."""
+        """Dispatch the received events, or collect the body of an error response and then raise.
+
+        `at_end` means that no more bytes will arrive.
+        """
         body = self._parser.recv_body()
         if self._stream_id is None:
             self._error_body += body
@@ -240,6 +246,7 @@ class EventStream(Connection):  # type: ignore[misc]
             self._process_record(record)
 
     def _process_record(self, record: bytes) -> None:
+        """Parse one RecordIO record of the stream as JSON, and pass the event on."""
         try:
             event: Any = json_text.loads(record)
         except (ValueError, RecursionError) as error:

@@ -290,6 +290,7 @@ def _is_dynamically_linked(program: str) -> bool:
         header = file.read(64)
         if header[:4] != b"\x7fELF":
             return False
+        # These offsets are those of e_phoff, e_phentsize and e_phnum in a 64-bit ELF header.
         (table_offset,) = struct.unpack_from("<Q", header, 0x20)
         entry_size, count = struct.unpack_from("<HH", header, 0x36)
         file.seek(table_offset)

@@ -128,7 +128,7 @@ def check_options(
 ) -> None:
     """Raise BadUsage if this etcd cannot start, or restart, with a member's command line.
 
-    `options` are the operator's extra arguments, each as --NAME=VALUE.
+    `options` are the operator's, each as --NAME=VALUE.  `derived` determines the framework's own.
     """
     _check_command_line(_TrialMember(etcd, version, derived, options))
     for option in options:
@@ -205,7 +205,7 @@ def _serving_error(trial: _TrialMember) -> str:
 
 
 def _run_member(trial: _TrialMember) -> str:
-    """Start the member, and return why it does not serve.  Raises OSError."""
+    """Start a test member, and return why it does not serve, or "" if it does.  Raises OSError."""
     spec = trial.spec(free_port(), free_port(), free_port())
     authority = trial.authority
     with contextlib.ExitStack() as stack:
@@ -217,6 +217,7 @@ def _run_member(trial: _TrialMember) -> str:
             (folder / CERTIFICATE).write_bytes(member_tls.certificate)
             (folder / AUTHORITIES).write_bytes(member_tls.authorities)
             key_file = stack.enter_context(in_memory(member_tls.key))
+        # `key_file` is /proc/self/fd/N, so etcd must inherit the descriptor N.
         key_fds = (int(Path(key_file).name),) if key_file else ()
         programs = ProgramRunner(folder, threading.Event(), lambda: key_fds)
         stack.callback(programs.close)

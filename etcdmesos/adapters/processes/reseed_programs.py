@@ -160,6 +160,7 @@ class ProgramRunner:
             return _describe_exit(results[0], last_error_in_log) if results else ""
 
         def stop() -> None:
+            """Stop etcd with SIGTERM.  Raises CannotStart unless it exits cleanly."""
             self._child.signal(self._run_number, signal.SIGTERM)
             reason = wait_for_exit(STOP_TIMEOUT) or f"did not exit within {STOP_TIMEOUT:g} s"
             # After a graceful shutdown, etcd kills itself with the signal that it received.
@@ -212,6 +213,7 @@ def _ignore_pid(_pid: int) -> None:
 
 
 def _poll_exit(exits: ExitQueue, seconds: float) -> ProcessExit | CannotStart | None:
+    """Wait up to `seconds` for a program's exit or failed start.  None means that it still runs."""
     try:
         return exits.get(timeout=seconds)
     except queue.Empty:

@@ -61,8 +61,10 @@ class Http2Frames:
 
     def _begin_frame(self) -> None:
         """Parse a complete frame header: the payload's length, and whether GOAWAY may follow."""
+        # The header starts with the length (3 bytes), the type and the flags.
         frame_type, flags = self._header[3:5]
         self._payload_remaining = int.from_bytes(self._header[:3])
+        # No frame may be inserted into an unfinished block of headers.
         self._may_interrupt = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
         # A second GOAWAY must not name a higher stream ID than the server's own.
         self._goaway_sent = frame_type == _GOAWAY_TYPE

@@ -51,6 +51,7 @@ class MemberChecks(Functions):
         super().__init__(post, {CheckMember: self._check})
         self._identity = identity
         self._lock = threading.Lock()
+        # Each member's reusable probe, and when it was last used.
         self._idle: dict[Endpoint, tuple[Probe, float]] = {}
 
     def close(self) -> None:
@@ -71,6 +72,7 @@ class MemberChecks(Functions):
         return MemberChecked(endpoint=endpoint, condition=condition, reason=reason)
 
     def _close_unused(self, seconds: float) -> None:
+        """Close the connections to members that have not been checked for `seconds`."""
         with self._lock:
             for endpoint, (probe, used_at) in list(self._idle.items()):
                 if time.monotonic() - used_at >= seconds:
@@ -88,7 +90,9 @@ class Probe:
         self._opened = ExitStack()
         self._http = http.client.HTTPConnection(*host_and_port(endpoint.url))
         self._http.auto_open = 0
-        self._avoids_reads: bool | None = None  # decided when a read is first denied
+        # Whether to test the quorum without reading a key; None until etcd denies a read.
+        self._avoids_reads: bool | None = None
+        # Whether the member's ID was verified on this connection.
         self._identified = False
 
     def close(self) -> None:

@@ -48,6 +48,7 @@ class ProxyMetrics(Exporter):
         self._framework = framework
 
     def _samples(self) -> Iterator[Sample]:
+        """Yield each of the proxy's metrics as (name, value, *labels)."""
         status = self._status()
         cluster = status.model.cluster
         yield "proxy_build_info", 1, VERSION, self._framework

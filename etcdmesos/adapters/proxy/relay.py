@@ -27,7 +27,9 @@ class Relay:
     """Forwards between one client and one member, and can move the client without an error."""
 
     def __init__(self, client: socket.socket, server: socket.socket) -> None:
+        """Start reading both sockets.  `server` is the connection to the etcd member."""
         self._ended = asyncio.Event()
+        # Whether the client should leave this member, and whether it has been taken off it.
         self._draining = False
         self._detached = False
         self._first_bytes = b""
@@ -113,7 +115,10 @@ class _Direction:
         on_sent: Callable[[], None],
         closed: asyncio.Event,
     ) -> None:
-        """`on_received` returns the bytes to send.  `on_sent` is called when all were sent."""
+        """Copy from `source` to `destination`, and set `closed` once `source` has ended.
+
+        `on_received` turns each chunk into the bytes to send.  `on_sent` is called after sending.
+        """
         self._loop = asyncio.get_running_loop()
         self._source = source
         self._destination = destination

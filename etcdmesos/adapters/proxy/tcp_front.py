@@ -169,7 +169,10 @@ class TcpFront:
     async def _connect_to_any(
         self, first_bytes: bytes, opened: ExitStack
     ) -> tuple[Endpoint, socket.socket]:
-        """Try the members until one accepts, starting with the one that has the fewest clients."""
+        """Try the members until one accepts, starting with the one that has the fewest clients.
+
+        `first_bytes` show the client's protocol.  Closing `opened` closes the connection.
+        """
         tried = set[Endpoint]()
         while True:
             opened.close()
@@ -190,6 +193,7 @@ class TcpFront:
             except OSError as error:
                 self._warn("cannot connect to a member", url=endpoint.url, why=reason_of(error))
                 continue
+            # The member may have become unusable while the connection was being made.
             if endpoint in self._routes.accept:
                 return endpoint, member
 

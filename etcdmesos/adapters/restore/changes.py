@@ -137,6 +137,7 @@ class ChangesPort(Port):
         self._certificate = certificate
 
     def _carry_out(self, command: Command) -> Event:
+        """Find the revisions that a snapshot lacks, or publish them for an executor to download."""
         if isinstance(command, FindChanges):
             return find_changes_in_memory(command, self._recent())
         if isinstance(command, FindStoredChanges):

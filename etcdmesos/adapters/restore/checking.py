@@ -42,9 +42,9 @@ def check_restore_source(
 ) -> BackupChecked | BackupDamaged:
     """Find and verify the command's backup, and report its restore point or why it is unusable.
 
-    `built` is the function that replays the change log onto a snapshot; without it, the log is not
-    used.  `recent` is the log's part in memory.  Raises TargetFailed and NoKey if a retry may
-    succeed.
+    `try_restore` tests a backup in a scratch etcd.  `built` replays the change log onto a snapshot;
+    without it, the log is not used.  `recent` is the log's part in memory.  Raises TargetFailed and
+    NoKey if a retry may succeed.
     """
     source = command.source
     folder_prefix = f"{source.folder}/" if source.folder else ""

@@ -37,8 +37,11 @@ class RestorePort(Port):
         snapshots: Snapshots,
         certificate: bytes = b"",
     ) -> None:
-        """`relay` is served at `address` (http://host:port).  With a `certificate`, it is also
-        served with TLS."""
+        """`snapshots` finds and builds snapshots.
+
+        `relay` serves them to executors at `address` (http://host:port), and over TLS too if there
+        is a `certificate`.
+        """
         super().__init__(post, OrderedWorker("restore"))
         self._relay = relay
         self._address = address
@@ -57,7 +60,7 @@ class RestorePort(Port):
     def submit(self, command: Command, /) -> None:
         """Queue a command, but revoke a download URL (UnpublishSnapshot) at once.
 
-        ChangesPort shares the download server, so a delayed call could revoke a newer URL of its.
+        If the revocation were queued, it could hit a newer URL that ChangesPort has published.
         """
         if isinstance(command, UnpublishSnapshot):
             self._relay.revoke()
@@ -66,6 +69,7 @@ class RestorePort(Port):
             super().submit(command)
 
     def _carry_out(self, command: Command) -> Event:
+        """Verify a backup, or publish its snapshot at a temporary URL for an executor."""
         if isinstance(command, CheckBackup):
             return self._snapshots.check(command)
         assert isinstance(command, PublishSnapshot)

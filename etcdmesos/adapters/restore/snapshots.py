@@ -112,10 +112,11 @@ class Snapshots:
     def reader_for(
         self, point: RestorePoint, seconds: float, max_bytes: int
     ) -> tuple[RestorePoint, SnapshotOpener]:
-        """Return `point` and a function that opens its snapshot.
+        """Return the restore point, and a function that opens its snapshot.
 
         If another scheduler has built the snapshot, it is built again, and the returned point may
-        have another size and hash.
+        have another size and hash.  `seconds` limits each download.  A built snapshot is compacted
+        if it exceeds `max_bytes`.
         """
         # An unmodified backup at a target is streamed directly from there.
         if not (point.path or point.moment is not None or _is_stripped(point)):
@@ -154,6 +155,7 @@ class Snapshots:
 
     @contextlib.contextmanager
     def _read(self, source: Source, seconds: float) -> Iterator[Iterator[bytes]]:
+        """Stream the snapshot of the backup `source` from its target, decrypted if necessary."""
         # Open a new target for each download, because a target serves one thread at a time.
         target = self._open_target(source.folder)
         name = source.within_folder.name
@@ -263,6 +265,7 @@ class Snapshots:
         source = command.source
         file = file_url_path(command.source.path)
         try:
+            # This file was already rejected, and a single file has no predecessor to fall back on.
             if str(file) in command.refused:
                 raise NoSuchBackup("there is no older backup")
             if (result_with_log := self._check_with_log(command, file)) is not None:
@@ -360,6 +363,7 @@ class Snapshots:
         return self._cached
 
     def _replace_cached(self, snapshot: Snapshot | None) -> None:
+        """Make `snapshot` the one that is kept open, and close the previous one's file."""
         previous, self._cached = self._cached, snapshot
         if previous is not None:
             previous.content.close()

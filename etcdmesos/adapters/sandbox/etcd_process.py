@@ -104,7 +104,7 @@ class EtcdProcess(Port):
         self._child.do(self._read_version)
 
     def submit(self, command: Command, /) -> None:
-        """Start `command` without blocking."""
+        """Queue `command`, but send a signal at once: the queue is blocked while etcd runs."""
         if not isinstance(command, SignalEtcd):
             super().submit(command)
         elif self._child.signal(command.run, command.signal):
@@ -164,7 +164,7 @@ class EtcdProcess(Port):
 
 
 def _wait_for_peer(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
-    """Return when `peer` answers, or when the time is up."""
+    """Delay etcd's start until `peer` responds, but for at most `peer.seconds`."""
     deadline = Deadline.from_now(peer.seconds)
     while time.monotonic() < deadline.until:
         with suppress(EtcdMesosError, ValueError):

@@ -100,9 +100,9 @@ def _sandbox_path_on_agent(own: OwnData, sandbox: Path) -> Path:
 
 
 def _find_set_aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
-    """Return the member's former data directory that a reseed has kept in `sandbox`, or None.
+    """Return the data directory of the member `name` from before a reseed, or None.
 
-    If `own` has no member id, return the newest such directory.
+    It must be in `sandbox`, and have the ID `own.member_id`.  Without an ID, the newest counts.
     """
     candidates = (sandbox / ASIDE).glob(f"{name}-*")
     paths = sorted(candidates, key=lambda path: generation_of(path.name), reverse=True)

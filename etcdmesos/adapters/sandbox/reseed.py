@@ -281,6 +281,7 @@ class Reseed(Port):
             log.log(level, "ended", extra={"work": kind, "seconds": seconds})
 
     def _dispatch(self, command: Command) -> Event:
+        """Run the handler for one step of a reseed, and return the event with its result."""
         match command:
             case SaveSnapshot():
                 return self._save_snapshot(command)
@@ -456,6 +457,7 @@ class Reseed(Port):
 
 
 def _to_saved_snapshot(saved: WrittenSnapshot, applied_index: int, path: str) -> SavedSnapshot:
+    """Add the raft index and the path to a snapshot file's details, for the controller."""
     return SavedSnapshot(
         sha256=saved.sha256,
         size=saved.size,

@@ -73,6 +73,7 @@ def _last_match_since_snapshot(data_directory: Path, pattern: re.Pattern[bytes])
         with wal.map_file(file) as log:
             for kind, offset in wal.frames(log):
                 if kind == wal.SNAPSHOT:
+                    # Field 1 of a snapshot record is its raft index.
                     snapshot_index = max(
                         snapshot_index, Message(wal.record_at(log, offset).data).number(1)
                     )

@@ -66,6 +66,7 @@ def read_log_end(data_directory: Path) -> LogEnd:
     # HardState has the fields term (1) and commit (3).  A snapshot has index (1) and term (2).
     state: Message | None = None
     last_entry: Entry | None = None
+    # The candidates for the log's last (term, index).
     ends = [(0, 0)]
     with _translate_errors(FOLDER):
         for _, record in read_backwards(data_directory):
@@ -176,14 +177,14 @@ def _record_extent(log: Content, offset: int) -> tuple[int, int]:
 
 
 def record_at(log: Content, offset: int) -> Record:
-    """Parse the record at `offset`.  Raises StreamFailed."""
+    """Parse the type, CRC and data (fields 1 to 3) at `offset`.  Raises StreamFailed."""
     size, end = _record_extent(log, offset)
     fields = Message(log[offset : offset + size])
     return Record(fields.number(1), fields.number(2), fields.text(3), end)
 
 
 def parse_entry(record: Record) -> Entry:
-    """Parse the raft entry in an ENTRY record.  Raises StreamFailed."""
+    """Parse a raft entry's type, term, index and data (fields 1 to 4).  Raises StreamFailed."""
     fields = Message(record.data)
     return Entry(fields.number(1), fields.number(2), fields.number(3), fields.text(4))
 
@@ -221,6 +222,7 @@ def encode_frame(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]
     """Return a new frame and its CRC, which continues from `previous_crc`."""
     crc = crc32c(previous_crc, data)
     record = encoded({1: kind, 2: crc, 3: data})
+    # Pad to 8 bytes.  The length's top byte then has its high bit set, and counts the padding.
     padding = -len(record) % 8
     length = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return _LENGTH.pack(length) + record + bytes(padding), crc

@@ -38,12 +38,13 @@ class StoreWithEndings:
         settings: Settings,
         post: Post[Event],
     ) -> None:
+        """Wrap the record's `store`.  `notes` holds a marker per cluster: running, or ended."""
         self._store = store
         self._notes = notes
         self._settings = settings
         self._post = post
         self._origin = ""
-        """The origin of the record that was last loaded or saved, or "" if there was none."""
+        """The ID in backups of the cluster whose record was last loaded or saved, or ""."""
         self._open_note_written = False
         self._posted_origins: frozenset[str] = frozenset()
 
@@ -119,13 +120,14 @@ class StoreWithEndings:
         self._notes.remove(origin + old_suffix)
 
     def _origins_with_suffix(self, suffix: str) -> frozenset[str]:
-        """Return the IDs (origins) of the clusters whose note ends in "-open" or in "-ended"."""
+        """Return the IDs of the clusters whose marker file has `suffix`: "-open" or "-ended"."""
         names = self._notes.names()
         return frozenset(name.removesuffix(suffix) for name in names if name.endswith(suffix))
 
 
 @contextlib.contextmanager
 def _failure_logged() -> Iterator[None]:
+    """Log and ignore a failure to access the markers, which must not fail a load or a save."""
     try:
         yield
     except StoreUnavailable as error:

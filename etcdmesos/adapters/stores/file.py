@@ -160,6 +160,7 @@ class FileStore:
             self._scheduler_lock_fd = None
 
     def _require_content(self, expected: bytes | None) -> None:
+        """Raise SaveConflict unless the record's file holds `expected`, or is absent for None."""
         if self._read() != expected:
             raise SaveConflict(
                 f"{self._file} was changed by another process: it has to be read again"
@@ -179,6 +180,7 @@ class FileStore:
         return data
 
     def _decode(self, data: bytes) -> Record:
+        """Parse the file's JSON, which has exactly a record and a version, or raise an error."""
         if len(data) > _RECORD_BYTES_MAX:
             raise RecordUnreadable(f"{self._file} is too large for a record")
         try:

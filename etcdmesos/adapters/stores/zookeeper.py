@@ -228,6 +228,7 @@ class ZooKeeperStore:
             raise self._conflict()
 
         def move(transaction: TransactionRequest) -> None:
+            """Add the operations that copy the record to a numbered znode, and delete it."""
             transaction.create(f"{self._record_path}-", data, acl=self._session.acl, sequence=True)
             transaction.delete(self._record_path, version=stat.version)
 

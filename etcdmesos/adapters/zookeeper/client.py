@@ -354,6 +354,7 @@ class ZooKeeperSession:
             logger.warning("the ZooKeeper client did not stop", extra={"reason": repr(error)})
 
     def _wait_connected(self, seconds: float) -> None:
+        """Wait up to `seconds` for a connection, or raise NotConnected."""
         if self._closed:
             raise NotConnected("the ZooKeeper session is closed")
         if self._connected.wait(seconds):
@@ -465,6 +466,7 @@ class RepeatFilter(logging.Filter):
         self._logged_at: dict[str, float] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
+        """Return False, which drops the log message, if the same text was logged recently."""
         text = record.getMessage()
         now = time.monotonic()
         if self._reset_on in text or len(self._logged_at) >= MAX_TRACKED_MESSAGES:

@@ -47,7 +47,10 @@ class Election:
         post: Post[Event],
         clock: Clock = time.monotonic,
     ) -> None:
-        """Prepare an election under `/path/<framework name>`, which is created if needed."""
+        """Prepare the schedulers' leader election under `path`, which is created if needed.
+
+        `contender` describes this scheduler.  `post` receives the changes of leadership.
+        """
         self._session = session
         self._path = f"{path}/{FOLDER}"
         self._contender = contender

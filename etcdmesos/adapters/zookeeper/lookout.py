@@ -25,6 +25,7 @@ class WatcherThread:
     """
 
     def __init__(self, name: str, session: ZooKeeperSession, refresh: Callable[[], float]) -> None:
+        """Create the thread `name`.  A change of the session's state also triggers `refresh`."""
         self._refresh = refresh
         self._wakeup = threading.Event()
         self._closed = False

@@ -72,7 +72,7 @@ class ChangeRecorder:
         *,
         tail_bytes: int = TAIL_BYTES,
     ) -> None:
-        """`opener` opens the cluster's folder."""
+        """`opener` opens the cluster's backup folder.  `tail_bytes` limits the memory buffer."""
         self._start_watch = start_watch
         self._opener = opener
         self._clock = clock or LogClock()
@@ -146,7 +146,8 @@ class ChangeRecorder:
         return ChangesRead(cluster_id=cluster_id, tail=tail.state())
 
     def _tail_for(self, command: ReadChanges) -> Tail:
-        """Return the buffer of recent revisions, or a new one for another cluster or a restart."""
+        """Return the buffer of recent revisions, after replacing it if it belongs to another
+        cluster or cannot continue from the revision `command.restart_at`."""
         tail = self._tail
         restart_at = command.restart_at
         if tail is not None and tail.cluster_id == command.cluster_id:

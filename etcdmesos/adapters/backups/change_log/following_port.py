@@ -35,6 +35,7 @@ def watcher(
         on_revisions: Callable[[Sequence[Revision]], None],
         ttls: TtlQueue,
     ) -> MemberWatch:
+        # A member outside Mesos may require another client certificate.
         identity = (external_tls_identity or tls_identity) if command.outside else tls_identity
         return Watch(
             command.client_url,
@@ -57,6 +58,7 @@ class ChangeLogPort(Port):
     knows_secrets = True
 
     def __init__(self, post: Post[Event], following: ChangeRecorder) -> None:
+        """Run the recorder `following` on two threads, so uploads never delay the etcd watch."""
         watch = OrderedWorker("watch")
         super().__init__(
             post, OrderedWorker("change-log"), {ReadChanges: watch, DiscardChanges: watch}

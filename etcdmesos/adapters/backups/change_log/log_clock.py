@@ -27,7 +27,7 @@ class LogClock:
         self._lock = threading.Lock()
         self._offset = wall_clock() - monotonic()
         self.step: ClockStep | None = None
-        """How the system clock differed at the last reading; None if it agreed."""
+        """The system clock's jump that is being ignored, or None if there is none."""
 
     def now(self) -> float:
         """Return the Unix time, ignoring a jump of the system clock that was not adopted yet.

@@ -44,7 +44,7 @@ class ChangeLog:
     """Reads and writes segments, from one thread at a time.  Every call may raise TargetFailed."""
 
     def __init__(self, target: Target, keys: age.PrivateKeys = age.NO_KEYS) -> None:
-        """`target` is the cluster's folder.  Only `read` needs `keys`."""
+        """`target` is the cluster's backup folder.  `keys` decrypt the segments that are read."""
         self._target = target
         self._keys = keys
 

@@ -49,12 +49,15 @@ class Tail:
         self._lock = threading.Lock()
         self._revisions: deque[Revision] = deque()
         self._bytes = 0
+        # The range of revisions in memory, and the range of their times.
         self._after = self._last = after
         self._since = self._until = now
         self._stored, self._stored_until = after, now
         """The revision and the time after which the next segment begins."""
         self._unstored_bytes = 0
+        # (Time, etcd's users) for each change of the users.
         self._users: list[tuple[float, Users]] = []
+        # (Start, end) of each period in which the watched member did not respond.
         self._unwatched: deque[tuple[float, float]] = deque()
         self._offered = after
         """The last revision of any segment that may have reached the target."""

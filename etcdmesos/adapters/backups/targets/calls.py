@@ -117,6 +117,7 @@ def open_response(
                 return
             error_body = response.body(MAX_RESPONSE_BYTES)
     except RequestFailed as error:
+        # A silent server is worth a retry only if it has answered recently.
         silent = isinstance(error, NotConnected) or isinstance(error.__cause__, TimeoutError)
         dead = silent and _answered_at.get(server, -math.inf) < began - ALIVE_SECONDS
         permanent = dead or isinstance(error, BadResponse)
@@ -187,6 +188,7 @@ class _Backoff:
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self._deadline = time.monotonic() + limits.total
+        # The time of each failure since data last arrived.
         self._failures: list[float] = []
 
     def limits(self) -> Limits:
@@ -224,6 +226,7 @@ class _Download:
     """Joins the responses of several attempts, but never those of two versions of the file."""
 
     def __init__(self, action: str) -> None:
+        """`action`, such as "reading FILE", starts the error messages."""
         self._changed_message = f"{action}: the file changed while it was being read"
         self._size = self._checksum = 0
         """The size and the CRC of the bytes delivered so far."""

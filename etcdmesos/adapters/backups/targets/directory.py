@@ -42,6 +42,7 @@ class DirectoryTarget:
         """The listings that timed out, by folder.  Subfolders share this dictionary."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+        """Check that `size` bytes are free, and return the path that the executor writes to."""
         with _translate_os_errors():
             self._make_folder()
             stats = os.statvfs(self._folder)

@@ -71,6 +71,10 @@ class HttpTarget:
         """One thread adds a backup while another deletes one."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+        """Return the URL for an executor's PUT.
+
+        Index `file` now, so a partial upload is listed.
+        """
         self._add_to_index(file)
         return UploadTarget(
             means=Means.PUT,
@@ -160,6 +164,7 @@ class HttpTarget:
                 self.below(_FOLDERS)._write_index(tuple(names ^ {folder}))
 
     def _recently_written(self) -> set[str]:
+        """Return the files that this scheduler has recently written to this subfolder."""
         return {file for prefix, file in tuple(self._recent) if prefix == self._prefix}
 
     def _forget_recent(self, *files: str) -> None:
@@ -189,6 +194,7 @@ class HttpTarget:
         with self._index_lock:
             names = set(self.files())
             if self._prefix and not names:
+                # This is the subfolder's first file, so register the subfolder too.
                 self._root._update_folder_index(self._prefix.removesuffix("."), exists=True)
             dropped = self._recently_written() - names - {file}
             deleted = {name for name in dropped if not self._exists(name)}

@@ -236,17 +236,20 @@ class S3Target:
             self.delete(file + _UPLOAD_ID_SUFFIX)
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
+        """Cancel the upload of `file`, and delete any data that has arrived."""
         if upload_id := _upload_id(upload):
             self._abort(file, upload_id)
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
+        """List this folder's files, except those that hold the IDs of multipart uploads."""
         if self is self._root:  # not for each subfolder: finding credentials is slow
             self._renew_credentials(0.0)
         return tuple(name for name in self._list_names() if not name.endswith(_UPLOAD_ID_SUFFIX))
 
     def folders(self) -> tuple[str, ...]:
-        # A store that ignores the delimiter lists the files in them instead.
+        # Subfolders are key prefixes.  A store that ignores the delimiter lists their files
+        # instead.
         paths = self._list_prefix(f"{self._folder}{_SUBFOLDERS_SUFFIX}/", delimiter="/")
         return tuple(sorted({path.partition("/")[0] for path in paths if "/" in path}))
 
@@ -258,6 +261,7 @@ class S3Target:
             return [prefix + rest for rest in self._list_prefix(root + prefix)]
 
         def paths_if_few(prefix: str) -> list[str] | None:
+            """Return the paths that start with `prefix`, or None if they exceed one page."""
             keys, next_page = self._list_page({"prefix": root + prefix}, {"list-type": "2"})
             return None if next_page else [key.removeprefix(root) for key in keys]
 
@@ -280,7 +284,7 @@ class S3Target:
         )
 
     def _list_page(self, scope: Query, position: Query) -> tuple[list[str], Query | None]:
-        """Return the keys on one page of a listing, and the position of the next page or None."""
+        """Return the keys in `scope` on the page at `position`, and the next position or None."""
         page = _parse_xml(
             self._call("GET", None, _LISTING, {**position, **scope}), "ListBucketResult"
         )

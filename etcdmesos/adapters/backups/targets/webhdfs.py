@@ -85,8 +85,10 @@ class WebHdfsTarget:
     """A Target that stores files in a folder of HDFS."""
 
     def __init__(self, namenode: str, folder: str, *, user: str, delegation: str) -> None:
-        """`namenode` is host:port of its HTTP interface, or of several, comma separated; `user` or
-        `delegation` may be ""."""
+        """`namenode` is a comma-separated list of the NameNodes' HTTP addresses (host:port).
+
+        Requests authenticate with the `delegation` token, or else as `user`.  Both may be "".
+        """
         self._namenodes = namenode.split(",")
         self._datanodes = datanodes_of(namenode)
         self._folder = quote(folder)
@@ -104,6 +106,7 @@ class WebHdfsTarget:
         subfolders, too."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+        """Return the URL of a responsive DataNode, to which an executor can upload `file`."""
         action = f"creating {file}"
 
         def attempt(limits: Limits) -> str:
@@ -121,6 +124,7 @@ class WebHdfsTarget:
         """Do nothing: the file is complete once the DataNode has acknowledged it."""
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
+        """Delete the partly uploaded `file`, and avoid its DataNode for the next uploads."""
         # The DataNode may be unreachable only from the agents, or fail only when it gets data.
         self._datanodes.exclude(upload.parts[0])
         self.delete(file)
@@ -197,6 +201,7 @@ class WebHdfsTarget:
         with contextlib.ExitStack() as stack:
 
             def locate(exclusions: Query) -> str:
+                """Return the DataNode URL that the server redirects to, or "" for no redirect."""
                 request = self._ask_namenode(
                     "GET", file, action, (200, 307), limits, op="OPEN", **exclusions
                 )

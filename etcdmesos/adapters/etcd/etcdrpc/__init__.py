@@ -32,6 +32,7 @@ def _stub_class(package: str, service: Any) -> type:
     """Build a stub class whose instances have a method for each call of `service`."""
 
     def bind_methods(self: Any, channel: grpc.Channel) -> None:
+        """Act as the stub's `__init__`: add one attribute for each gRPC call of the service."""
         for method in service.method:
             streams = (method.client_streaming, method.server_streaming)
             kind = "_".join("stream" if stream else "unary" for stream in streams)
