@@ -155,6 +155,7 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
     """Run a comparison and a drill while clients write, and print their costs and the latencies."""
     manifest = take_backup(etcd, members, folder)
     repository = BackupRepository(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
+    repository.verify_and_commit(manifest, seconds=TIMEOUT_SECONDS)
     tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.parent / name).exists())
     os.sync()
     with clients(members) as writes:
