@@ -54,7 +54,7 @@ def test_a_segment_and_its_file_name_survive_a_round_trip(segment):
 
 
 @given(segments(), st.data())
-def test_any_changed_or_missing_byte_is_noticed(segment, data):
+def test_a_change_log_file_with_any_changed_or_missing_byte_is_rejected(segment, data):
     content = encode(segment)
     at = data.draw(st.integers(0, len(content) - 1))
     for damaged in (content[:at], content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :]):
@@ -96,7 +96,7 @@ def extent(after, last):
 
 
 @given(st.lists(st.tuples(st.integers(1, 30), st.integers(0, 6))), st.integers(1, 30))
-def test_the_log_reaches_up_to_the_first_missing_revision(pieces, revision):
+def test_the_change_log_is_restorable_only_up_to_its_first_missing_revision(pieces, revision):
     extents = [extent(after, after + count) for after, count in pieces]
     held = {n for one in extents for n in range(one.after + 1, one.last + 1)}
     expected = revision

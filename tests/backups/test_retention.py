@@ -278,7 +278,7 @@ KINDS = st.sampled_from(("", "", "survivor", "before_restore", "failed"))
 
 
 @given(st.lists(st.tuples(GAPS, KINDS), max_size=30), KEEPS, GAPS)
-def test_a_period_never_keeps_less_than_counting_files(
+def test_retention_by_period_keeps_at_least_the_backups_that_retention_by_count_keeps(
     steps: list[tuple[float, str]], keep: Keep, interval: float
 ) -> None:
     """Earlier versions counted files, and an upgrade must not delete what they kept."""

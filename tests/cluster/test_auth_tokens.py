@@ -22,7 +22,9 @@ ALL = "etcd etcd-1 etcd-2 etcd-3"
 
 
 @given(st.lists(st.tuples(st.floats(3.0, YEAR), st.booleans()), max_size=20))
-def test_each_seed_starts_above_all_earlier_clusters(recoveries: list[tuple[float, bool]]) -> None:
+def test_a_reseeded_cluster_starts_at_a_higher_raft_index_than_all_earlier_clusters(
+    recoveries: list[tuple[float, bool]],
+) -> None:
     """Each cluster commits 100,000 entries a second, and its data may be lost."""
     now = NOW
     index = 0

@@ -140,7 +140,7 @@ def test_a_member_that_was_unreachable_gets_a_grace_period_before_it_is_reported
 
 
 @given(st.lists(st.tuples(st.floats(0, 300), st.integers(0, 3)), min_size=1, max_size=30))
-def test_terms_flap_when_they_rose_often_within_the_window(
+def test_frequent_raft_term_changes_within_the_window_count_as_flapping(
     readings: list[tuple[float, int]],
 ) -> None:
     """Compare TermHistory with a naive count over all readings."""

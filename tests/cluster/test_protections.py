@@ -62,7 +62,7 @@ def test_dropped_safety_flags_are_still_reported_after_a_second_scheduler_restar
 
 
 @given(st.lists(st.sampled_from([s for change in CHANGES for s in change[:2]]), min_size=1))
-def test_no_takeover_loses_a_protection_and_an_acknowledgement_starts_afresh(schedulers):
+def test_a_scheduler_failover_weakens_no_safety_setting_until_the_operator_confirms(schedulers):
     model = after(*schedulers)
     enforced = in_force(model)
     for settings in (make.settings(**fields) for fields in schedulers):

@@ -248,7 +248,9 @@ def test_random_bytes_are_refused_with_a_one_line_error(data: bytes) -> None:
 
 
 @given(records, st.data())
-def test_a_missing_or_unknown_field_is_damage(record: Record, data: st.DataObject) -> None:
+def test_stored_scheduler_state_with_a_missing_or_unknown_field_is_rejected(
+    record: Record, data: st.DataObject
+) -> None:
     """Only fields with a default may be missing."""
     raw: dict[str, Any] = json.loads(encode(record))
     required = data.draw(st.sampled_from(["schema", "cluster_name", "framework_name"]))

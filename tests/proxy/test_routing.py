@@ -104,7 +104,9 @@ def test_proxy_closes_connections_only_to_the_failed_member_even_without_a_sched
     order=st.permutations([1, 2, 3]),
     symptoms=st.tuples(*[st.sampled_from([Condition.NO_LEADER, Condition.DEGRADED])] * 3),
 )
-def test_an_election_closes_nothing(start, duration, delays, order, symptoms):
+def test_an_etcd_leader_election_closes_no_client_connection(
+    start, duration, delays, order, symptoms
+):
     world = World()
     world.run(start)
     for member, symptom in enumerate(symptoms, 1):

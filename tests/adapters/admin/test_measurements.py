@@ -71,7 +71,7 @@ def test_a_member_that_is_catching_up_does_not_inflate_the_clusters_write_rate()
 
 
 @given(some.lists(some.floats(0, 1e5), min_size=1))
-def test_a_series_is_bounded_and_shows_its_gaps(moments):
+def test_a_graphs_time_series_has_a_bounded_length_and_marks_missing_samples(moments):
     """Even if the clock jumps, the series stays below twice its nominal length."""
     series = Series(10, 5)
     for at in moments:

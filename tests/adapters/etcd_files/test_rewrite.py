@@ -159,7 +159,7 @@ def test_a_damaged_snapshot_is_rejected_and_not_rehashed(snapshot, data):
         max_size=4,
     )
 )
-def test_damage_under_a_valid_hash_raises_only_not_readable(snapshot, changes):
+def test_a_damaged_snapshot_with_a_valid_checksum_causes_no_unexpected_exception(snapshot, changes):
     """etcd also hashes a database that was damaged on a member's disk."""
     content = bytearray(snapshot.read_bytes()[:-32])
     for page, offset, wrong in changes:
