@@ -86,7 +86,7 @@ def _has_mesos_path_under(pid: int, prefixes: tuple[str, ...]) -> bool:
 
 
 def _is_mesos_variable(name: bytes) -> bool:
-    # PWD must not count, because a user's shell may be in that directory.
+    # Other variables do not identify a container: PWD may be that of a user's shell in a sandbox.
     return name.startswith(b"MESOS_")
 
 

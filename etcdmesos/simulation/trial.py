@@ -236,7 +236,7 @@ class Trial(VirtualWorld):
             if not seconds or (number >= MIN_SLEEPS and self.clock.now >= until):
                 return
             was_idle = self._run_if_idle(seconds - early_by)
-            yield number  # in both cases, the controller may have new work
+            yield number  # whether or not it stayed idle, it may now have work
             if not was_idle:
                 return
 

@@ -170,7 +170,7 @@ def test_the_config_flag_does_not_make_an_abbreviation_of_connect_timeout_ambigu
 
 @given(st.text("a:-[]{},&*!|>?'\"#%\\ \t\n", max_size=30))
 @example('a: "\\UFFFFFFFF"')
-def test_any_config_file_is_parsed_or_rejected_with_a_one_line_error(document):
+def test_any_config_file_is_parsed_or_rejected_with_a_valid_line_number(document):
     try:
         lines = [entry.key.line for entry in flat_yaml.entries(document)]
     except flat_yaml.Malformed as error:

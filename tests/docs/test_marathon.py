@@ -22,7 +22,7 @@ FIELDS = {
 """Marathon refuses an app that has a field which it does not know, or one of another type."""
 
 
-def test_marathon_knows_every_field():
+def test_the_guides_marathon_app_has_only_valid_fields_and_types():
     app = _app()
     assert {name: type(value) for name, value in app.items()} == FIELDS
     # Environment values must be strings.

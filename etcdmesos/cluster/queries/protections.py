@@ -93,9 +93,9 @@ def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protecti
 
 
 def target_has_protections(model: Model) -> bool:
-    """Return whether the backups' manifests have the current backup and reseed settings.
+    """Return whether the backups' manifests have settings at least as safe as the current ones.
 
-    If so, a lost record gets these settings back when it is rebuilt from the backups.
+    If so, a lost record gets its backup and reseed settings back when it is rebuilt.
     """
     stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     if acknowledged_at < notes_of(model.record).protections_acknowledged_at:

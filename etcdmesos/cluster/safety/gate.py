@@ -313,7 +313,7 @@ def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Ver
 
 
 def _may_raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
-    """Grant stopping all writes if the operator has run `close`, and has not run `reopen` since."""
+    """Allow the alarm that makes etcd read-only, between the operator's `close` and `reopen`."""
     return _grant_if(model.record.closure is not None and not model.record.closure.reopening)
 
 

@@ -297,6 +297,7 @@ class BackupRots(Fault):
     group = "restores"
 
     def available(self, world: World) -> bool:
+        """Return whether there is a restorable backup that this fault could damage."""
         return bool(world.operator.restorable())
 
     def inject(self, world: World) -> None:

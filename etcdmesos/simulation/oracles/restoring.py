@@ -162,13 +162,13 @@ def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator
     The scheduler must have read that backup back intact.  It must also have a verified backup for
     undoing the rollback, with all writes that were acknowledged before the request.
     """
-    before = ledger.saved_record
+    previous_record = ledger.saved_record
     reseed = fact.record.reseed
-    if reseed is None or reseed.point is None or before is None:
+    if reseed is None or reseed.point is None or previous_record is None:
         return
-    if not reseed.cluster_was_serving and _lost_quorum(before):
+    if not reseed.cluster_was_serving and _lost_quorum(previous_record):
         return
-    if before.reseed is not None and before.reseed.point == reseed.point:
+    if previous_record.reseed is not None and previous_record.reseed.point == reseed.point:
         return
     if fact.process not in ledger.restores.rollback_requests:
         yield f"the cluster is rolled back to {reseed.point.name} without a request"
@@ -177,7 +177,7 @@ def the_living_are_set_back_when_asked(ledger: Ledger, fact: Stored) -> Iterator
         yield f"the cluster is rolled back to {reseed.point.name}, which was not read back"
     undo = ledger.restores.verified_backups.get(reseed.before)
     acknowledged = ledger.restores.rollback_requests[fact.process]
-    if undo is None or undo.cluster_id != before.cluster_id:
+    if undo is None or undo.cluster_id != previous_record.cluster_id:
         yield f"the cluster is rolled back without a valid undo backup ({reseed.before or 'none'})"
     elif undo.revision < acknowledged:
         yield (

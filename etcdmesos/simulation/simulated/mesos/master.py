@@ -60,6 +60,7 @@ class ChannelStream:
         return self._end.closed
 
     def send(self, message: Any) -> None:
+        """Send `message` over the channel.  On arrival it is passed to the peer's handler."""
         self._end.send(self._on_message, message)
 
     def close(self) -> None:
