@@ -286,7 +286,7 @@ class PreparedModules:
 def without_numbers(source: str) -> str:
     """Return `source` without digits and minus signs, so that it is the same in every process.
 
-    attrs seeds each `__hash__` with the hash of the class's name, which differs between processes.
+    attrs seeds each object hash with the hash of the class's name, which differs between processes.
     Any other number works equally well.
     """
     return source.translate(SIGNS_AND_DIGITS)

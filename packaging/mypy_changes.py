@@ -39,7 +39,7 @@ class Changes(Plugin):
 def _signature(call: MethodSigContext, name: str) -> CallableType:
     """Replace `**changes` in an update method's signature with a typed keyword for each field.
 
-    For `update_NAME`, `name` is NAME, and the fields are those of `model.NAME` or
+    For update_NAME, `name` is NAME, and the fields are those of `model.NAME` or
     `model.record.NAME`.  For a plain `update`, it is "", and they are those of the model.
     """
     declared = call.default_signature

@@ -53,7 +53,7 @@ class Rehearsal:
     log_revision: int = 0
     log_failure: str = ""
     log_matches: bool | None = None
-    """The three `log_` fields have the same meaning as in Drill."""
+    """The three fields about the change log have the same meaning as in Drill."""
 
     @property
     def seconds(self) -> float:
