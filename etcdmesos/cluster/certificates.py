@@ -33,13 +33,9 @@ def handle_certificate_request(context: Context) -> Context:
     event = event_of(context, e.ExecutorSaid)
     request = _decode_request(event)
     tls = model.settings.tls
-    if (
-        request is None
-        or tls is None
-        or not model.may_change_record
-        or certificate_request_blocker(event, model)
-        or _signing_in_progress(model, request)
-    ):
+    if request is None or tls is None or not model.may_change_record:
+        return context
+    if certificate_request_blocker(event, model) or _signing_in_progress(model, request):
         return context
     member = model.record.member_or_leftover_of_task(request.task_id)
     assert member is not None

@@ -34,7 +34,8 @@ def plan_connections(context: Context) -> Context:
     store = context.model.store
     mesos = context.model.mesos
     leadership = context.model.leadership
-    if not leadership.held and leadership.epoch:
+    has_led_before = bool(leadership.epoch)
+    if not leadership.held and has_led_before:
         return context  # Leadership is suspended: wait until it is confirmed or lost.
     removal_in_progress = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
     if removal_in_progress or store.unreadable:
@@ -97,7 +98,8 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
         return context
     max_wait = settings.reconcile_most if urgent else settings.reconcile_all
     # If the read has become urgent, shorten a wait that is already running.
-    due_at = mesos.read_state_at - max(0.0, mesos.read_state_wait - max_wait)
+    excess_wait = max(0.0, mesos.read_state_wait - max_wait)
+    due_at = mesos.read_state_at - excess_wait
     if context.now < due_at:
         return context.wake_by(due_at)
     wait = min(mesos.read_state_wait * 2 or settings.reconcile_first, max_wait)
@@ -129,7 +131,8 @@ def _reconcile_unreported_tasks(context: Context) -> Context:
     if not tasks:
         # Restarts have replaced these tasks, so no answer will come.
         return context.update(mesos=evolve(mesos, unreconciled_tasks=frozenset())).check_again()
-    wait = min(mesos.reconcile_wait * 2, context.model.settings.reconcile_most)
+    max_wait = context.model.settings.reconcile_most
+    wait = min(mesos.reconcile_wait * 2, max_wait)
     updated = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
     return context.update(mesos=updated).wake_by(updated.reconcile_at).emit(Reconcile(tasks=tasks))
 
@@ -149,7 +152,8 @@ def _reconcile_unreachable_tasks(context: Context) -> Context:
     if context.now < mesos.reconcile_unreachable_at:
         return context.wake_by(mesos.reconcile_unreachable_at)
     next_at = context.now + mesos.reconcile_unreachable_wait
-    wait = min(mesos.reconcile_unreachable_wait * 2, model.settings.reconcile_most)
+    max_wait = model.settings.reconcile_most
+    wait = min(mesos.reconcile_unreachable_wait * 2, max_wait)
     updated = evolve(mesos, reconcile_unreachable_at=next_at, reconcile_unreachable_wait=wait)
     return context.update(mesos=updated).wake_by(next_at).emit(Reconcile(tasks=tasks))
 

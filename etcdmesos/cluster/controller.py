@@ -193,11 +193,8 @@ def served_but_incomplete(context: Context) -> bool:
         return False
     member_exited = any(model.has_exited(member) for member in model.record.members)
     too_few = len(model.record.members) < model.record.target_size
-    return (
-        member_exited
-        or too_few
-        or context.now >= model.start_attempt_since + model.settings.join_limit
-    )
+    join_deadline = model.start_attempt_since + model.settings.join_limit
+    return member_exited or too_few or context.now >= join_deadline
 
 
 def membership_change_in_progress(context: Context) -> bool:

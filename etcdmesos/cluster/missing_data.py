@@ -1,6 +1,6 @@
-"""These functions track members whose data was not found, and schedule the next look for it.
+"""These functions track members whose data was not found, and schedule the next search for it.
 
-The data may still appear, because an agent can start before its disk is mounted.  A "look" is a
+The data may still appear, because an agent can start before its disk is mounted.  A search is a
 task that is launched on the member's data, and exits at once if the data is still missing.
 """
 
@@ -22,7 +22,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 FORMER_MEMBER_MAX_PAUSE_SECONDS = 3600.0
-"""Looks for the data of a former member are at most this far apart."""
+"""Searches for the data of a former member are at most this far apart."""
 
 
 def record_data_not_found(context: Context, member: Member) -> Context:
@@ -46,10 +46,8 @@ def record_data_not_found(context: Context, member: Member) -> Context:
         # they were still valid when this search began.  Otherwise, on slow agents, the first result
         # would always expire before the last one arrives, and the data would never count as lost.
         for name, search in searches.items():
-            if (
-                model.record.member(name)
-                and search.missed_at + VALID_SECONDS > restart.restarted_at
-            ):
+            valid_until = search.missed_at + VALID_SECONDS
+            if model.record.member(name) and valid_until > restart.restarted_at:
                 searches[name] = evolve(search, missed_at=now)
     searches[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
     return context.update(data_searches=searches)
@@ -62,9 +60,9 @@ def record_data_reappeared(context: Context) -> Context:
 
 
 def look_again_after_agent_change(context: Context, affected: Callable[[Member], bool]) -> Context:
-    """Look again for the missing data of the `affected` members, whose agent left or restarted.
+    """Search again for the missing data of the `affected` members, whose agent left or restarted.
 
-    Looking means launching a task there.  The restart backoff is reset, so the next offer is used.
+    A search launches a task there.  The restart backoff is reset, so the next offer is used.
     """
     names = [
         member.name for member in _members_with_missing_data(context.model) if affected(member)
@@ -88,7 +86,7 @@ def _look_now(context: Context, names: Collection[str]) -> Context:
 
 def stop_waiting_for_data(context: Context, names: Collection[str]) -> Context:
     """Keep looking for the data of members that were declared dead, but do not wait for it."""
-    # A due time of -inf means that recovery need not wait for the next look at their disks.
+    # A due time of -inf means that recovery need not wait for the next search of their disks.
     context = _reschedule_looks(context, names, due_by=-math.inf)
     # Also end the wait that starts whenever another member's data turns up.
     return context.update(member_returned_at=-math.inf)

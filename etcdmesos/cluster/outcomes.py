@@ -169,7 +169,7 @@ def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
     The master may still count them as ours, and would never offer their resources again.  Declining
     an offer that is no longer valid is harmless.
     """
-    decline_at = context.now + context.model.settings.reconcile_first
+    decline_at = context.now + context.model.settings.reconcile_first  # reused as a short delay
     return context.update(
         offers_to_decline={
             **context.model.offers_to_decline,
@@ -183,6 +183,7 @@ def _handle_destroy_volumes_result(context: Context, command: c.Command) -> Cont
     assert isinstance(command, c.DestroyVolumes)
     if isinstance(context.event, e.CommandDone):
         return context
+    # A volume's ID begins with the name of its member.
     member_names = {volume_id(volume).partition(".")[0] for volume in command.volumes}
     # Clear the time of the request, or the volumes would soon count as destroyed.
     volumes = tuple(
@@ -205,7 +206,7 @@ def _handle_reconcile_result(context: Context, command: c.Command) -> Context:
     assert isinstance(command, c.Reconcile)
     if isinstance(context.event, e.CommandDone) or command.tasks:
         return context
-    retry_at = context.now + context.model.settings.reconcile_first
+    retry_at = context.now + context.model.settings.reconcile_first  # the shortest backoff
     return context.update(mesos=evolve(context.model.mesos, reconcile_all_at=retry_at))
 
 
@@ -219,7 +220,7 @@ def _handle_suppress_result(context: Context, _command: c.Command) -> Context:
     mesos = evolve(
         context.model.mesos,
         suppressed=None,
-        suppress_at=context.now + context.model.settings.reconcile_first,
+        suppress_at=context.now + context.model.settings.reconcile_first,  # reused as a short delay
     )
     return context.update(mesos=mesos)
 
@@ -268,13 +269,15 @@ def _handle_membership_change_result(context: Context, _command: c.Command) -> C
     if _rejected_as_too_early(context):
         # This is normal after a member has started, so for a while it does not count as a failure.
         rejected_since = context.now if view.unsettled_since is None else view.unsettled_since
-        if context.now < rejected_since + settings.unsettled_limit:
+        tolerated_until = rejected_since + settings.unsettled_limit
+        retry_delay = settings.unsettled_again
+        if context.now < tolerated_until:
             waiting_view = evolve(
                 view,
                 member_list=None,
                 failure=_error_message(context),
                 unsettled_since=rejected_since,
-                next_request_at=context.now + settings.unsettled_again,
+                next_request_at=context.now + retry_delay,
             )
             return context.update(membership=waiting_view)
     succeeded = isinstance(context.event, e.CommandDone)

@@ -45,7 +45,8 @@ def plan_uninstall(context: Context) -> Context:
             return context
         return gate.tear_down(context)  # Only the record is left to delete.
     remaining_tasks = tasks_to_stop(model)
-    task_deadline = model.phase_since + 2 * (model.settings.grace + model.settings.kill_again)
+    kill_timeout = model.settings.grace + model.settings.kill_again
+    task_deadline = model.phase_since + 2 * kill_timeout
     if remaining_tasks and context.now < task_deadline:
         return _stop_tasks(context, remaining_tasks.values()).wake_by(task_deadline)
     context = _release_member_volumes(context)

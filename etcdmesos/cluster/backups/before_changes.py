@@ -37,13 +37,13 @@ def wait_for_backup(
     model, view = context.model, context.model.backups
     if not _backup_is_likely(model, state, context.now) or _has_recent_backup(model, context.now):
         return context, False
-    if view.waiting_removal is None or view.waiting_removal[0] != member.name:
+    waiting_member, waiting_since = view.waiting_removal or (None, 0.0)
+    if waiting_member != member.name:
+        waiting_since = context.now
         view = evolve(
             view, waiting_removal=(member.name, context.now), requested=True, reason=reason
         )
         context = context.update(backups=view)
-    assert view.waiting_removal is not None
-    _, waiting_since = view.waiting_removal
     deadline = waiting_since + REMOVAL_WAIT_SECONDS
     if context.now >= deadline:
         return context, False

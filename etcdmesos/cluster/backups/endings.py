@@ -44,7 +44,7 @@ def find_unended_timelines(context: Context) -> Context:
 
 
 def handle_endings_read(context: Context) -> Context:
-    """Remember which earlier frameworks the backup target marks as uninstalled, by ID hash."""
+    """Remember which earlier frameworks the record store notes as uninstalled, by ID hash."""
     return _update_endings(context, ended_origins=event_of(context, e.EndingsRead).origins)
 
 

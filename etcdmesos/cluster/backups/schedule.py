@@ -133,11 +133,10 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
         return _set_waiting_since(context, None)
     if view.survivor is None and not view.requested and context.now < view.due_at:
         return _set_waiting_since(context, None).wake_by(view.due_at)
-    if (
-        view.upload_prepared_at is not None
-        and context.now < view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
-    ):
-        return context.wake_by(view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS)
+    if view.upload_prepared_at is not None:
+        earliest_start = view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
+        if context.now < earliest_start:
+            return context.wake_by(earliest_start)
     if view.survivor is not None:
         return start_survivor_backup(context, view.survivor, settings)
     last_test_write_at = model.write_probe.committed_at or 0.0

@@ -43,11 +43,10 @@ def start_undo_backup(
     view = model.backups
     if model.settings.backups is None or view.run is not None:
         return context
-    if (
-        view.upload_prepared_at is not None
-        and context.now < view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
-    ):
-        return context.wake_by(view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS)
+    if view.upload_prepared_at is not None:
+        earliest_start = view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
+        if context.now < earliest_start:
+            return context.wake_by(earliest_start)
     stopped = evolve(
         _describe_survivor(model, member, snapshot, term), leftover=not committed, undo=True
     )

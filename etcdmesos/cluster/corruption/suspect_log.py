@@ -37,7 +37,8 @@ def suspect_log_from(context: Context, member: str) -> Context:
         revision, agreed_at = model.comparison.verified[member]
         suspect = evolve(suspect, after=revision, since=model.unix_time(agreed_at))
     elif backups := current_backups(model):
-        suspect = _log_after(next((m for m in backups if m.data_hash), backups[-1]))
+        oldest = backups[-1]
+        suspect = _log_after(next((backup for backup in backups if backup.data_hash), oldest))
     read_from_member = model.follower.may_have_read(member, suspect.after)
     return (
         _save_suspect_log(context, evolve(suspect, member=member)) if read_from_member else context

@@ -73,7 +73,8 @@ def _stalled_since(
     if not health.serving_voter:
         return None
     answers = (health, *(peer.latest for peer in peers))
-    committed = max(a.commit_index for a in answers if a and a.cluster_id == health.cluster_id)
+    same_cluster = (a for a in answers if a and a.cluster_id == health.cluster_id)
+    committed = max(answer.commit_index for answer in same_cluster)
     if health.applied_index >= committed:
         return None
     advanced = view.latest is None or view.latest.applied_index != health.applied_index

@@ -42,7 +42,8 @@ def _check_deletion(model: Model, name: str) -> None:
         raise InvariantBroken("the newest backup would be deleted")
     if active_restore(model) is not None or model.phase == "reseeding":
         raise InvariantBroken("a backup would be deleted during a reseed or restore")
-    if any(name == restored.before for restored in record.restores):
+    undo_backups = (restore.before for restore in record.restores)
+    if name in undo_backups:
         raise InvariantBroken("the backup that undoes a restore would be deleted")
     to_delete = next((backup for backup in own_backups if backup.name == name), None)
     if to_delete is None:
@@ -60,9 +61,8 @@ def _check_deletion(model: Model, name: str) -> None:
     same_generation = (
         backup for backup in others_of_kind if backup.generation == to_delete.generation
     )
-    if len(later_generations) < GENERATIONS_KEPT and all(
-        backup.revision < to_delete.revision for backup in same_generation
-    ):
+    is_recent = len(later_generations) < GENERATIONS_KEPT
+    if is_recent and all(backup.revision < to_delete.revision for backup in same_generation):
         raise InvariantBroken("the last backup before a reseed or restore would be deleted")
 
 
@@ -75,10 +75,8 @@ def _check_backup_command(model: Model, command: Backup | CancelBackup) -> None:
         raise InvariantBroken(
             "a command names a task that is not in the record, or the wrong epoch"
         )
-    if (
-        model.settings.backups is None
-        and model.record.leftover_of_task(command.task_id) is not None
-    ):
+    backups_are_off = model.settings.backups is None
+    if backups_are_off and model.record.leftover_of_task(command.task_id) is not None:
         return  # this only copies a former member's snapshot into its own sandbox
     run = model.backups.run
     if isinstance(command, Backup) and (run is None or run.name != command.name):

@@ -82,10 +82,8 @@ def _check_executor_command(model: Model, command: orders.Message) -> None:
 def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
     """Raise InvariantBroken unless the executor `command` fits the saved reseed and its stage."""
     reseed = model.record.reseed
-    if reseed is None or (command.epoch, command.generation) != (
-        model.record.epoch,
-        reseed.generation,
-    ):
+    same_epoch = command.epoch == model.record.epoch
+    if reseed is None or not same_epoch or command.generation != reseed.generation:
         raise InvariantBroken("a command does not match the record's epoch and generation")
     if reseed.generation <= model.record.generation:
         raise InvariantBroken("a reseed attempt would not use a new generation")
@@ -192,10 +190,8 @@ def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
         report = model.reports.get(member.tasks[-1].id) if member.tasks else None
         if report is None or report.snapshot is None or model.has_exited(member):
             continue
-        is_current = (report.generation, report.cluster_id) == (
-            reseed.generation,
-            model.record.cluster_id,
-        )
+        is_of_this_reseed = report.generation == reseed.generation
+        is_current = is_of_this_reseed and report.cluster_id == model.record.cluster_id
         if (
             is_current
             and report.snapshot.committed_revision > reseed.chosen.revision
@@ -233,11 +229,9 @@ def _voter_configurations(record: Record) -> list[set[str]]:
     if change is None or change.kind is ChangeKind.ADD:
         return [names]
     name = change.member or f"member {change.id}"
-    return (
-        [names | {name}, names - {name}]
-        if change.kind is ChangeKind.PROMOTE
-        else [names, names - {name}]
-    )
+    if change.kind is ChangeKind.PROMOTE:
+        return [names | {name}, names - {name}]
+    return [names, names - {name}]
 
 
 def _cannot_serve(model: Model, name: str) -> bool:

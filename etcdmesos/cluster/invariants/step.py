@@ -128,13 +128,13 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
         if READS_ONLY in member.launch_config:
             continue  # its task runs no etcd
         report = certificate_report(model, member)
-        if member.renewal and report is not None and report.expiry.usable_until < report.clock:
+        restart_planned = bool(member.renewal)
+        if restart_planned and report is not None and report.expiry.usable_until < report.clock:
             continue  # its certificate has expired by its own clock, so it cannot serve
         others = [voter for voter in voters(record) if voter != member]
         others_serve = all(
             voter.id in serving_ids and not model.is_being_killed(voter) for voter in others
         )
-        restart_planned = bool(member.renewal)
         others_are_a_quorum = has_quorum(len(others), len(others) + 1)
         if not (restart_planned and others_serve and others_are_a_quorum):
             raise InvariantBroken(f"{member.name} would be killed, but the cluster needs it")
@@ -281,7 +281,7 @@ def _check_task_data(before: Model, after: Model, task: Task) -> None:
     """
     member = after.record.member_of_task(task.id)
     spec = MemberSpec.from_json(task.data)
-    if member is None or task.id == f"{member.name}-1":
+    if member is None or task.id == f"{member.name}-1":  # the member's first task
         if spec.data_from:
             raise InvariantBroken(f"{spec.name} has never run, but would start on old data")
         return

@@ -99,7 +99,7 @@ def _stop_etcd(context: Context, leftover: Leftover) -> Context:
     command = gate.leftover_hold_command(model, HoldLeftover(leftover), context.now)
     if command is None:
         return context  # The safety gate does not allow the command now.
-    updated = _send_if_due(context, leftover, command, model.settings.order_again)
+    updated = _send_if_due(context, leftover, command, resend_after=model.settings.order_again)
     if updated.commands == context.commands:
         return updated  # nothing was sent, so there is no attempt to count
     return with_view(

@@ -68,9 +68,8 @@ def retry_leftover_upload_later(context: Context, task_id: str, reason: str) -> 
     if leftover is None or backup_settings is None:
         return context
     failures = view_of(context.model, leftover).failed_uploads + 1
-    retry_at = context.now + exponential_backoff(
-        backup_settings.again_first, backup_settings.interval, failures
-    )
+    first_delay = backup_settings.again_first
+    retry_at = context.now + exponential_backoff(first_delay, backup_settings.interval, failures)
     context = with_view(
         context, leftover, failed_uploads=failures, upload_failure=reason, upload_at=retry_at
     )

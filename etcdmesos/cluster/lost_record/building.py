@@ -151,7 +151,7 @@ def _listed_members(
             (name_by_peer_url[url] for url in entry.peer_urls if url in name_by_peer_url), ""
         )
         tasks = [(task, labels) for task, labels in remains.servers if labels.member().name == name]
-        latest_labels = tasks[-1][1] if tasks else None
+        _, latest_labels = tasks[-1] if tasks else (None, None)
         has_matching_task = latest_labels is not None and latest_labels.peer_url in entry.peer_urls
         copy = copies.get(name)
         # If a later task was launched only to read the data, that task has the data now.

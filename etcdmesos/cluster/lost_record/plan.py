@@ -76,9 +76,8 @@ def plan_rebuild(context: Context) -> Context:
 
 def rebuild_blocker(model: Model, now: float) -> Reason:
     """Return why the record has not been rebuilt yet."""
-    if is_half_rebuilt(model.record) and not (
-        model.mesos.subscribed or model.mesos.framework_removed
-    ):
+    master_has_answered = model.mesos.subscribed or model.mesos.framework_removed
+    if is_half_rebuilt(model.record) and not master_has_answered:
         return Reason(Code.WAITING_FOR_MASTER, said=model.mesos.reason)
     remains = find_remains(model)
     if isinstance(remains, Reason):

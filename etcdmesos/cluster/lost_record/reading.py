@@ -60,9 +60,8 @@ def read_copies(context: Context) -> Context:
     """
     may_be_newest = missing_copies(context.model)  # the rebuild waits until these are read
     # The newest members go first, because an agent may have room for only one task.
-    for copy in sorted(
-        context.model.record.leftovers, key=lambda leftover: -leftover.member.number
-    ):
+    copies = context.model.record.leftovers
+    for copy in sorted(copies, key=lambda leftover: -leftover.member.number):
         if accepts_commands(context.model, copy):
             context = _ask_for_description(context, copy)
         elif copy.member.data_gone and copy.name not in may_be_newest:

@@ -67,11 +67,9 @@ def plan_bootstrap(context: Context) -> Context:
     timer_is_late = context.now > deadline + SUSPENDED_AFTER_SECONDS
     if reason and reason.code is Code.START_TIMEOUT and timer_is_late:
         # The scheduler was suspended, and has yet to receive what the members reported meanwhile.
-        # Move the deadline to `watch_gap` seconds from now.
-        extended_since = context.now + settings.watch_gap - settings.bootstrap_limit
-        return context.update(start_attempt_since=extended_since).wake_by(
-            context.now + settings.watch_gap
-        )
+        extended_deadline = context.now + settings.watch_gap
+        extended_since = extended_deadline - settings.bootstrap_limit
+        return context.update(start_attempt_since=extended_since).wake_by(extended_deadline)
     if reason and context.model.start_attempt_inherited:
         # An earlier scheduler began this attempt, so the record may be an old copy from before the
         # cluster served.  The master would then list later tasks of these members, or their agents
@@ -122,7 +120,7 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
 def _collect_offers(context: Context) -> Context:
     """Hold offers until all members of the new cluster fit, and then launch them.
 
-    If only some members fit after `gang_limit` seconds, decline the offers and try again later.
+    If only some members fit after a short wait, decline the offers and try again later.
     """
     model = context.model
     now = context.now
@@ -143,8 +141,9 @@ def _collect_offers(context: Context) -> Context:
     since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
     # Compare with the same sum that the timer gets.  `now - since` could be rounded down, and
     # would then be below the limit when the timer fires.
-    if now < since + settings.gang_limit:
-        return context.update_bootstrap(holding_since=since).wake_by(since + settings.gang_limit)
+    hold_until = since + settings.gang_limit
+    if now < hold_until:
+        return context.update_bootstrap(holding_since=since).wake_by(hold_until)
     return _release_offers_and_back_off(
         context, (_too_few_offers_reason(model, capacity, now), *_quota_reasons(model))
     )

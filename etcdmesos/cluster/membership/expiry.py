@@ -31,9 +31,9 @@ def restart_expired_members(context: Context) -> Context:
             # etcd ran.  The member answers again, so cancel the restart.
             context = context.update_member(evolve(member, renewal=""))
     for member in expired_voters(model, now):
-        if not model.is_being_killed(member) and gate.allows(
-            model, StopTask.of(member.tasks[-1]), now
-        ):
+        if model.is_being_killed(member):
+            continue
+        if gate.allows(model, StopTask.of(member.tasks[-1]), now):
             marked = evolve(member, renewal=member.renewal or BY_EXPIRY)
             return stop_for_restart(context.update_member(marked), marked)
     return context

@@ -46,7 +46,8 @@ def plan_log_checks(context: Context) -> Context:
         check_at[task_id] = model.check_raft_log_at.get(task_id, 0.0)  # a new task is due at once
         if context.now >= check_at[task_id]:
             check_at[task_id] = context.now + model.settings.check_log_again
-            may_have_v2_store = versions[member.name][:2] < NO_V2_STORE
+            major_and_minor = versions[member.name][:2]
+            may_have_v2_store = major_and_minor < NO_V2_STORE
             command_class = CheckV2Store if may_have_v2_store else CheckLog
             command = command_class(task_id=task_id, epoch=model.record.epoch)
             context = context.emit(executor_message(member, command))

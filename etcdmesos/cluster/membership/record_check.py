@@ -26,9 +26,8 @@ def check_record(context: Context) -> Context:
     """
     model = context.model
     mesos = context.model.mesos
-    quorum_seen = model.write_probe.committed_at is not None or not quorum_missing(
-        model, context.now
-    )
+    test_write_committed = model.write_probe.committed_at is not None
+    quorum_seen = test_write_committed or not quorum_missing(model, context.now)
     already_checked = mesos.record_check_until is not None
     if not already_checked and not quorum_seen:
         mesos = evolve(mesos, record_check_until=context.now + TIMEOUT_SECONDS)

@@ -100,11 +100,9 @@ def _update_shortages(context: Context) -> Context:
             )
         if shortage is not None:
             shortages[member.name] = shortage
-    return (
-        context.update(restart_shortages=shortages)
-        if shortages != model.restart_shortages
-        else context
-    )
+    if shortages == model.restart_shortages:
+        return context
+    return context.update(restart_shortages=shortages)
 
 
 def _replace_if_too_small_to_restart(context: Context) -> Context:

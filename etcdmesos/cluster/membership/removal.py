@@ -110,7 +110,8 @@ def _count_failed_attempt(context: Context, member: Member) -> Context:
     since = model.joining_since.get(member.name)
     if since is None or not member.tasks:
         return context
-    joined_long_ago = context.now - since >= settings.retry_most
+    longest_backoff = settings.retry_most
+    joined_long_ago = context.now - since >= longest_backoff
     if member.role is Role.VOTER and joined_long_ago:
         return context
     task_statuses = statuses(model, member)

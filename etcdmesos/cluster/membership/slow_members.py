@@ -116,7 +116,8 @@ def _may_transfer(model: Model, leader: Member, now: float) -> bool:
 
 def _can_take_over(model: Model, member: Member, slow_member: Member, state: Assessment) -> bool:
     """Return whether `member` is clearly faster than `slow_member`, and will not be stopped."""
-    if member.leaving or member.renewal or not state.performance.keeps_up(member.name):
+    will_be_stopped = member.leaving or member.renewal  # for its replacement, or for a restart
+    if will_be_stopped or not state.performance.keeps_up(member.name):
         return False
     disk = model.member_view(member.name).disk
     # If the slow member's disk is the cause, demand a fast disk, and not just one that is not slow.

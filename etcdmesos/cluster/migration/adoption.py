@@ -24,7 +24,7 @@ from etcdmesos.cluster.queries.launch_config import etcd_options
 from etcdmesos.cluster.queries.mixed_versions import mixing_blocker
 from etcdmesos.cluster.queries.new_cluster import awaits
 from etcdmesos.cluster.queries.versions import running_versions
-from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import UseOriginFlag
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
@@ -122,9 +122,8 @@ def adoption_blockers(model: Model, cluster: FoundCluster, now: float) -> Iterat
         return
     yield from _option_blockers(model, cluster)
     yield from loss_blockers(cluster, settings)
-    if settings.tls is None and any(
-        url.startswith("https:") for member in cluster.members for url in member.peer_urls
-    ):
+    peer_urls = (url for member in cluster.members for url in member.peer_urls)
+    if settings.tls is None and any(url.startswith("https:") for url in peer_urls):
         yield Reason(Code.OUTSIDERS_SECURE)
     if ACCEPT_PEERS not in settings.adopt_accept:
         yield from peer_handshake_blockers(cluster)
@@ -237,7 +236,7 @@ def adoption_steps(cluster: FoundCluster) -> Iterator[str]:
     for name, member in members.items():
         assert member.health is not None
         leader_suffix = ", leader" if name == leader else ""
-        size = f"{member.health.db_size / (1 << 20):.1f} MiB"
+        size = mebibytes(member.health.db_size)
         yield f"{name} at {member.client_url}: etcd {member.health.version}, {size}{leader_suffix}"
     followers = [name for name in members if name != leader]
     for name in followers:

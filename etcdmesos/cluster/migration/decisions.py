@@ -70,6 +70,7 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
     generation = model.record.next_generation
     members = by_unique_name(cluster.members)
     name_matches = [re.fullmatch(r"etcd-(\d{1,9})", name) for name in members]
+    used_numbers = [int(match[1]) for match in name_matches if match]
     if model.settings.cluster_size_given:
         target_size = max(record.target_size, len(members))
     else:
@@ -84,9 +85,7 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
         members=tuple(_adopted_voter(member, name, generation) for name, member in members.items()),
         target_size=target_size,
         # Skip the numbers of external members, so that no new member gets the name of one.
-        next_member=max(
-            [record.next_member, *(int(match[1]) + 1 for match in name_matches if match)]
-        ),
+        next_member=max([record.next_member, *(number + 1 for number in used_numbers)]),
         auto_compaction=model.settings.auto_compaction or cluster.compaction,
         move=Move(stage=MoveStage.IN, began=model.unix_time(now)),
     )

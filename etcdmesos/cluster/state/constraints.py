@@ -287,9 +287,10 @@ def _parse_row(row: Sequence[str]) -> Constraint:
             f"'{text}': must be FIELD:OPERATOR or FIELD:OPERATOR:VALUE, where a comma in a value "
             r"is written \,"
         )
+    field, operator_name, *optional_value = row
     try:
-        operator = Operator(row[1])
+        operator = Operator(operator_name)
     except ValueError:
         known = ", ".join(operator.value for operator in Operator)
-        raise ValueError(f"'{text}': {row[1]!r} must be one of {known}") from None
-    return Constraint(row[0], operator, row[2] if len(row) == 3 else "")
+        raise ValueError(f"'{text}': {operator_name!r} must be one of {known}") from None
+    return Constraint(field, operator, *optional_value)

@@ -726,7 +726,8 @@ def without_obsolete_tasks(
         for task_id, status in tasks.items()
         if status.dead and not record.member_of_task(task_id)
     ]
-    return without(tasks, *obsolete_ids[: max(0, len(obsolete_ids) - keep_former)])
+    drop_count = max(0, len(obsolete_ids) - keep_former)
+    return without(tasks, *obsolete_ids[:drop_count])
 
 
 def saved_final_statuses(record: Record) -> dict[str, TaskStatus]:

@@ -70,8 +70,9 @@ class BackupSettings:
         return Retention(self.keep, self.interval)
 
     def timeout_for_size(self, size: int) -> float:
-        """Return the timeout for a backup of `size` bytes, in seconds."""
-        return self.limit + size / self.slowest
+        """Return the seconds allowed for a backup: a base time, plus sending `size` bytes."""
+        min_bytes_per_second = self.slowest
+        return self.limit + size / min_bytes_per_second
 
 
 @frozen(kw_only=True)
