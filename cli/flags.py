@@ -262,10 +262,9 @@ def parse(
     for flag in flags:
         _add_argument(parser, flag)
     for positional in positionals:
-        nargs = "?" if positional.endswith("?") else "+" if positional.endswith("...") else None
-        parser.add_argument(
-            positional_name(positional), metavar=positional_name(positional).upper(), nargs=nargs
-        )
+        name = positional_name(positional)
+        suffix = positional.removeprefix(name)
+        parser.add_argument(name, metavar=name.upper(), nargs={"?": "?", "...": "+"}.get(suffix))
     arguments = _join_negative_values(flags, arguments)
     # Flags that must not be abbreviated are registered only with two dashes, so add the second.
     exact = {f"-{flag.name}" for flag in flags if flag.exact}
@@ -347,13 +346,10 @@ def _make_booleans_explicit(flags: Iterable[Flag], arguments: Sequence[str]) -> 
 
 def positional_usage(spec: str) -> str:
     """Format a positional argument for the usage line: NAME, [NAME] or NAME... if it repeats."""
+    name = positional_name(spec).upper()
     if spec.endswith("..."):
-        return f"{positional_name(spec).upper()}..."
-    return (
-        positional_name(spec).upper()
-        if spec == positional_name(spec)
-        else f"[{positional_name(spec).upper()}]"
-    )
+        return f"{name}..."
+    return f"[{name}]" if spec.endswith("?") else name
 
 
 def positional_name(spec: str) -> str:
@@ -431,9 +427,8 @@ def no_effect_warnings(
             and non_default.isdisjoint(flag.needs.split(" or -"))
         ):
             warnings.append(f"-{flag.name} has no effect without -{flag.needs}")
-    known_variables = {variable(name) for name in ALL_FLAG_NAMES} | {
-        flag.variable for flag in flags
-    }
+    known_variables = {variable(name) for name in ALL_FLAG_NAMES}
+    known_variables |= {flag.variable for flag in flags}
     for name in sorted(environment.keys() - known_variables):
         if name.upper().startswith(ENVIRONMENT_PREFIX):
             warnings.append(

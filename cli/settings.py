@@ -72,6 +72,7 @@ class FlagValues(dict[str, Any]):
 
     def with_location(self, message: str) -> str:
         """Add the file, the line and the likely cause to a message that names a flag or a path."""
+        # Find the flags that the message is about, by name or by path.  The first is its subject.
         names = _FLAG.findall(message)
         names += [
             name
@@ -84,6 +85,7 @@ class FlagValues(dict[str, Any]):
         if name is None:
             return message
         setting = self.from_file[name]
+        # In a list, point to the line of the longest item that the message quotes.
         quoted = (text for text in setting.texts if text in message)
         location = setting.file_and_line(max(quoted, key=len, default=None))
         if name == names[0]:

@@ -218,15 +218,15 @@ def _outcomes(
         return
     with parallel_map(values["jobs"]) as run_all:
         # Submit a few batches at a time, because -minutes is checked when a batch is created.
-        waves = iter(lambda: list(itertools.islice(batches, values["jobs"] * 2)), [])
-        for wave in waves:
-            for outcomes in run_all(_run_batch, wave):
+        while next_batches := list(itertools.islice(batches, values["jobs"] * 2)):
+            for outcomes in run_all(_run_batch, next_batches):
                 yield from outcomes
 
 
 def _batches(
     values: dict[str, Any], runs: Sequence[Run], started_at: float
 ) -> Iterator[Sequence[Run]]:
+    """Yield `runs` in batches, until the time of -minutes is over."""
     for first in range(0, len(runs), BATCH_SIZE):
         if (
             values["minutes"] is not None
@@ -257,9 +257,8 @@ def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, O
 def _print_violation(values: dict[str, Any], seed_or_case: Run, outcome: Outcome) -> None:
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
-    replay = (
-        f"{PROGRAM} -{'case' if isinstance(seed_or_case, sweep.Case) else 'seed'}={seed_or_case}"
-    )
+    flag = "-case" if isinstance(seed_or_case, sweep.Case) else "-seed"
+    replay = f"{PROGRAM} {flag}={seed_or_case}"
     for name in ("cluster_size", "planted_bug"):
         if values[name]:
             replay += f" -{name.replace('_', '-')}={values[name]}"

@@ -25,9 +25,8 @@ def table(
     cells = list(zip(*lines, strict=True))
     widths = [max(map(len, column)) for column in cells]
     if width is not None:
-        widths = _shrink_widths(
-            widths, map(_min_column_width, cells), width - len(GAP) * (len(widths) - 1)
-        )
+        gaps_width = len(GAP) * (len(widths) - 1)
+        widths = _shrink_widths(widths, map(_min_column_width, cells), width - gaps_width)
     return "\n".join(
         GAP.join(
             truncate_text(cell, n).ljust(n) for cell, n in zip(line, widths, strict=True)
@@ -56,14 +55,10 @@ def _min_column_width(column: Sequence[str]) -> int:
     if column[0] not in TRUNCATABLE_COLUMNS:
         return full_width
     distinct_count = len(set(column))
-    return next(
-        (
-            width
-            for width in range(MIN_TRUNCATED_WIDTH, full_width)
-            if len({truncate_text(cell, width) for cell in column}) == distinct_count
-        ),
-        full_width,
-    )
+    for width in range(MIN_TRUNCATED_WIDTH, full_width):
+        if len({truncate_text(cell, width) for cell in column}) == distinct_count:
+            return width
+    return full_width
 
 
 def _format_cell(value: Any) -> str:

@@ -119,9 +119,8 @@ class _WithOldNames:
         """Run the module's code, and then add its old names."""
         self._loader.exec_module(module)
         add_old_names(module)
-        if (
-            _Moved.old_path_imported
-        ):  # only a program that imports by old paths can use old argument names
+        # Only a program that imports by old paths can use old argument names.
+        if _Moved.old_path_imported:
             add_old_arguments(module)
 
     # Tracebacks omit the frames of Python's import machinery, which they recognize by this name.

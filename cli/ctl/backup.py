@@ -89,7 +89,7 @@ def _list(client: Client, values: Values, output: Output) -> None:
         if "text" in timeline:
             print_stderr(timeline["text"])
         for window in timeline["windows"]:
-            print_stderr(_WINDOW.format_map(window) + ", closed" * window["closed"])
+            print_stderr(_WINDOW.format_map(window) + (", closed" if window["closed"] else ""))
 
 
 def _lines(body: Mapping[str, Any], width: int | None) -> list[Line]:

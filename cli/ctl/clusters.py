@@ -36,9 +36,8 @@ COLUMNS = {
 def clusters(client: Client, values: Values, output: Output) -> None:
     """Print one line for each cluster, whether its schedulers answer or not."""
     from_zookeeper = values["admin"].startswith("zk://") and not values["master"]
-    entries = list(
-        map(asdict, in_zookeeper(client) if from_zookeeper else _clusters_on_mesos(client, values))
-    )
+    summaries = in_zookeeper(client) if from_zookeeper else _clusters_on_mesos(client, values)
+    entries = [asdict(summary) for summary in summaries]
     lines = [Line(f"no cluster {'has a record there' if from_zookeeper else 'runs there'}")]
     if entries:
         header, *rows = table(entries, COLUMNS, output.width).split("\n")

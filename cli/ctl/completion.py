@@ -87,9 +87,8 @@ complete -F {function} {program}
 
 def _bash_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
     flags_by_action: dict[str, list[str]] = {}
-    for flag in dict.fromkeys(
-        (*flags, *(flag for command in commands for flag in command.own_flags()))
-    ):
+    command_flags = [flag for command in commands for flag in command.own_flags()]
+    for flag in dict.fromkeys((*flags, *command_flags)):
         if flag.kind is not f.boolean:
             flags_by_action.setdefault(_bash_value(program, flag), []).extend(
                 name for name in flag.spellings if not name.startswith("--")

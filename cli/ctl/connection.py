@@ -63,8 +63,7 @@ def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:
     try:
         return token_from_file(path)
     except BadUsage as error:
-        if values.settings["token-file"].name == "-token-file" and path != variables.get(
-            f.variable("token-file")
-        ):
+        on_command_line = values.settings["token-file"].name == "-token-file"
+        if on_command_line and path != variables.get(f.variable("token-file")):
             raise
         return Token(missing=str(error))

@@ -18,25 +18,23 @@ def incidents(client: Client, values: Mapping[str, Any], output: Output) -> None
     """Print all incidents in Markdown or, given an ID, that incident and its events."""
     all_incidents = client.get("incidents")["incidents"]
     if not values["id"]:
-        lines = [line for incident in all_incidents for line in (Line(), *_report_lines(incident))][
-            1:
-        ]
+        lines = [line for incident in all_incidents for line in (Line(), *_report_lines(incident))]
+        lines = lines[1:]  # no blank line before the first incident
         output.show(
             {"incidents": all_incidents}, lines or [Line("The event history has no incidents.")]
         )
         return
-    chosen = [incident for incident in all_incidents if values["id"] in (incident["id"], LATEST)][
-        -1:
-    ]
-    if not chosen:
+    matches = [incident for incident in all_incidents if values["id"] in (incident["id"], LATEST)]
+    if not matches:
         raise BadUsage(f"there is no incident {values['id']!r:.80}: run incidents to list them")
-    event_ids = set(chosen[0]["events"])
+    newest = matches[-1]
+    event_ids = set(newest["events"])
     events = [event for event in client.get("events")["events"] if event["id"] in event_ids]
     event_lines = (
         Line(f"    {line.text}", line.colour, no_wrap=True) for line in map(event_line, events)
     )
-    lines = [*_report_lines(chosen[0]), Line(), Line("### Events"), Line(), *event_lines]
-    output.show({"incidents": chosen, "events": events}, lines)
+    lines = [*_report_lines(newest), Line(), Line("### Events"), Line(), *event_lines]
+    output.show({"incidents": [newest], "events": events}, lines)
 
 
 def _report_lines(incident: Mapping[str, Any]) -> Iterator[Line]:

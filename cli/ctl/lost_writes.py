@@ -100,7 +100,7 @@ def _table_lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[L
         return
     yield Line(f"{'WRITE':<12}{'REVISION':<12}{'IN THIS CLUSTER':<17}KEY", BOLD)
     for row in writes:
-        kind = row["write"] + " (lease)" * row["lease"]
+        kind = row["write"] + (" (lease)" if row["lease"] else "")
         state = "unchanged"
         if row["changed_since"]:
             state = "changed since"

@@ -173,7 +173,8 @@ def move_out(client: Client, values: Values, output: Output) -> None:
         return
     print_stderr(operation.message)
     command = operation.wait()
-    if cert_command := (client.get("status")["outside"] or {"certificate": ""})["certificate"]:
+    migration = client.get("status")["outside"]
+    if migration and (cert_command := migration["certificate"]):
         print_stderr(
             f"copy ca.crt to that machine, with the files that this command creates: {cert_command}"
         )

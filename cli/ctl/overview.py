@@ -63,7 +63,8 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     advice = _mark_gone_advice(status)
     if not verbose:
         # To fit the screen, shorten the advice, then the proxies, then the problems.
-        free_rows = math.inf if width is None else SCREEN[1] - 2 - _row_count([*top, *bottom])
+        _, screen_rows = SCREEN
+        free_rows = math.inf if width is None else screen_rows - 2 - _row_count([*top, *bottom])
         if advice and _row_count([*advice, *_truncate_to_rows(problems, 0)]) > free_rows:
             advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
         free_rows -= _row_count(advice)
@@ -95,7 +96,8 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
     if "verdict" not in status:
         # An older scheduler reports only its phase.
         yield Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}")
-        yield from [Line(describe_current_step(status["under_way"]))] if status["under_way"] else []
+        if operation := status["under_way"]:
+            yield Line(describe_current_step(operation))
         return
     yield _headline(status, now)
     if (next_step := status["next"]) is not None:
@@ -179,8 +181,9 @@ def _truncate_to_rows(lines: list[Line], rows: float) -> list[Line]:
 
 def _row_count(lines: list[Line]) -> int:
     """Return how many rows `lines` take, including those that the terminal breaks itself."""
-    rows = (row for line in lines for row in wrapped(line, SCREEN[0]))
-    return sum(max(1, math.ceil(len(row) / SCREEN[0])) for row in rows)
+    width, _ = SCREEN
+    rows = (row for line in lines for row in wrapped(line, width))
+    return sum(max(1, math.ceil(len(row) / width)) for row in rows)
 
 
 def _external_member_lines(external: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:

@@ -64,7 +64,10 @@ def restore(client: Client, values: Values, output: Output) -> None:
     values = {**values, "source": values["source"] or LATEST}
     some_keys = values["prefix"] or values["key"] is not None
     with suggest_last_good_revision(values):
-        (_restore_keys if some_keys else _restore_cluster)(client, values, output)
+        if some_keys:
+            _restore_keys(client, values, output)
+        else:
+            _restore_cluster(client, values, output)
 
 
 # The whole cluster
@@ -104,7 +107,8 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
         return
     _confirm(client, request, values)
     operation = client.restore(**asdict(request, recurse=False))
-    (_show_with_choice if request.at else show_operation)(operation, output, wait=waits)
+    show = _show_with_choice if request.at else show_operation
+    show(operation, output, wait=waits)
 
 
 def _check_cluster_flags(values: Values) -> None:

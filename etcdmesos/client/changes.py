@@ -63,7 +63,8 @@ class History:
             part.start.revision <= revision <= part.end.revision for part in self.excerpts
         )
         of_newest_framework = origin_in(name) == origin_in(self.excerpts[-1].log.backups[0].name)
-        return "" if clusters_with_revision == 1 and of_newest_framework else name, revision
+        is_unambiguous = clusters_with_revision == 1 and of_newest_framework
+        return ("" if is_unambiguous else name), revision
 
 
 def open_history(connection: Connection, config: RepositoryConfig, period: Period) -> History:

@@ -64,7 +64,7 @@ class Closing(Operation):
 
 
 def await_reopened(connection: Connection, order: str, retry_for: float, deadline: float) -> str:
-    """Wait until a cluster whose writes were stopped accepts them.  `order` is the request's ID."""
+    """Wait until a cluster whose writes were stopped accepts them again.  Return a summary."""
     advice = "writes are still stopped, and the scheduler keeps trying"
     _await(connection, order, _is_reopened, retry_for, advice, deadline)
     return "the cluster is open"
@@ -106,7 +106,7 @@ def _await(
 ) -> Document:
     """Poll until a request to stop or resume writes has succeeded, and return the last status.
 
-    `order` is the request's ID; if the scheduler does not know it, `done(status)` decides.  Raises
+    If the scheduler does not know the request's ID, `done(status)` decides.  Raises
     OperationFailed, with `advice`, once a step has failed for `retry_for` seconds.  Time without an
     active scheduler does not count.
     """
@@ -115,6 +115,7 @@ def _await(
         failure = ""
         report: Callable[[str], None]
         try:
+            # An outcome of None means "not yet", and any text means success.
             status, outcome = poll_order(connection, order, lambda s: "" if done(s) else None)
         except (NoAnswer, Refused) as error:
             text, report = f"{error}: trying again", connection.reporter.warning
@@ -134,5 +135,6 @@ def _await(
         if now >= deadline:
             raise timed_out(text)
         if text != reported:
-            report(reported := text)
+            reported = text
+            report(text)
         time.sleep(POLL_SECONDS)

@@ -133,14 +133,16 @@ class Connection:
 
     def dashboard(self) -> str:
         """Return the URL of the leader's dashboard, or of a standby's."""
-        return f"{self._url(self._find_scheduler()[0])}/"
+        address, _ = self._find_scheduler()
+        return f"{self._url(address)}/"
 
     def get(self, path: str, *, with_token: bool = False, seconds: float = 0.0) -> Any:
         """Return the decoded response to a GET below /v1, from a standby if there is no leader.
 
         `with_token` sends the token if there is one.  `seconds` is the timeout; 0 means SECONDS.
         """
-        address, path = self._find_scheduler()[0], f"/v1/{path}"
+        address, _ = self._find_scheduler()
+        path = f"/v1/{path}"
         headers = self._token.headers() if with_token else None
         response = self._request(address, path, headers=headers, seconds=seconds)
         return self._decode(address, path, *response)
@@ -164,7 +166,8 @@ class Connection:
     def download(self, path: str, seconds: float) -> Iterator[bytes]:
         """Yield the blocks of a file below /v1.  Raises BadUsage without a token."""
         self.require_token()
-        address, headers = self._find_scheduler()[0], self._token.headers()
+        address, _ = self._find_scheduler()
+        headers = self._token.headers()
         url, limits = f"{self._url(address)}/v1/{path}", Limits(total=seconds, idle=4 * SECONDS)
         try:
             with request(
@@ -181,7 +184,7 @@ class Connection:
 
     def metrics(self) -> str:
         """Return the leader's metrics in Prometheus' text format."""
-        address = self._find_scheduler()[0]
+        address, _ = self._find_scheduler()
         status, body = self._request(address, "/metrics")
         if status != http.client.OK:
             raise NoAnswer(f"{address} answered {status} to /metrics")
@@ -212,7 +215,8 @@ class Connection:
         scheduler: tuple[str, Document] | None = self._find_scheduler()
         last: Mapping[str, str] = {"id": "", "time": ""}
         while scheduler is not None:
-            address, is_leader = scheduler[0], scheduler[1]["role"] == LEADER
+            address, stats = scheduler
+            is_leader = stats["role"] == LEADER
             fields = {"only": only, "after": last["id"]}
             url = f"{self._url(address)}/v1/watch?{query({k: v for k, v in fields.items() if v})}"
             # Even at the deadline, leave time for the first message.
@@ -409,6 +413,7 @@ def _is_duplicate(event: Mapping[str, str], last: Mapping[str, str]) -> bool:
 
 
 def _lines(blocks: Iterable[bytes]) -> Iterator[str]:
+    """Yield the complete lines in a stream of byte blocks."""
     rest = b""
     for block in blocks:
         *whole, rest = (rest + block).split(b"\n")

@@ -132,7 +132,7 @@ class KeyRestorePlan:
         on_progress: OnProgress | None,
         before_writing: Callable[[int], None] = lambda _: None,
     ) -> RestoredKeys:
-        """Restore the `wanted` keys from the snapshot `database`, and summarize the changes."""
+        """Restore the selected keys from the snapshot `database`, and summarize the changes."""
         entries = database.newest(wanted.prefix)
         progress = put_back(entries, self._keys, wanted, notifier(on_progress), before_writing)
         # A single key was requested (`exact`), but neither side has it.

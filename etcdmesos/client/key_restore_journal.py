@@ -42,7 +42,7 @@ class Journal:
         *,
         without_backup: bool,
     ) -> None:
-        """The `wanted` keys come from the backup `source`, whose snapshot is at `revision`."""
+        """The keys come from the backup `source`, whose snapshot is at `revision`."""
         self._connection = connection
         self._reporter = connection.reporter
         self._without_backup = without_backup

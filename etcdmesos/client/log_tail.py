@@ -30,7 +30,7 @@ def window_end(window: Document) -> float:
 def await_log(connection: Connection, at: Moment) -> Document:
     """Wait until the change log is stored up to `at`, and return the scheduler's status.
 
-    Stop waiting after LOG_WAIT seconds, or if the scheduler is not about to store more.
+    Stop waiting after `LOG_WAIT`, or if the scheduler is not about to store more.
     """
     began, reported = time.monotonic(), False
     now = time.time()  # noqa: TID251
@@ -59,7 +59,9 @@ def reaches(log: Document, at: Moment, now: float) -> bool:
 
     If `at` has no time, or one in the future, `now` is used.
     """
-    return any(
-        0 < at.revision <= newest["last_revision"] or window_end(newest) >= min(at.time or now, now)
-        for newest in log["windows"][-1:]
-    )
+    if not log["windows"]:
+        return False
+    newest = log["windows"][-1]
+    if 0 < at.revision <= newest["last_revision"]:
+        return True
+    return window_end(newest) >= min(at.time or now, now)

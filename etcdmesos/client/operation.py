@@ -59,7 +59,7 @@ def timed_out(state: str) -> WaitTimeout:
 
 
 def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[Document, Outcome]:
-    """Return the current status, and a function that gives the result of the request ID `order`.
+    """Return the current status, and a function that gives the request's result.
 
     Normally that function reads the request's entry in the scheduler's history.  But an older
     scheduler issues no ID, and a failover can lose the entry.  Then the function is `fallback`,
@@ -71,7 +71,8 @@ def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[D
         with suppress(Refused):  # the history does not have it
             entry = connection.get(f"orders/{order}")
     status = connection.get("status")
-    return status, fallback if entry is None else lambda _: _result_in_history(entry)
+    outcome: Outcome = fallback if entry is None else lambda _: _result_in_history(entry)
+    return status, outcome
 
 
 def _result_in_history(entry: Document) -> str | None:
@@ -94,7 +95,7 @@ def await_outcome(
         try:
             status, outcome = poll_order(connection, order, fallback)
         except (NoAnswer, Refused) as error:
-            if not state:
+            if not state:  # this is the first poll
                 raise
             if str(error) != state:
                 connection.reporter.warning(f"{error}: trying again")

@@ -1,8 +1,8 @@
 """Recognizes the progress and the end of each operation in the statuses that follow its request.
 
 Normally the scheduler's history decides when an operation has ended (see `operation.poll_order`).
-The outcomes here are for a scheduler that is older or has lost the request.  Only `paused` and
-`external_member_added` always apply, because they wait for something other than the end.
+The outcomes here are for a scheduler that is older or has lost the request.  Only those of pause
+and move-out always apply, because they wait for something other than the end.
 
 An argument named `before` is the last status before the request.
 """
@@ -61,7 +61,8 @@ def rollout_steps(status: Document) -> list[str]:
 
 def defrag_steps(status: Document) -> list[str]:
     """Describe the space that each member has freed."""
-    return [member["text"] for member in (status["defrag"] or {"done": ()})["done"]]
+    defrag = status["defrag"]
+    return [member["text"] for member in defrag["done"]] if defrag else []
 
 
 # Outcomes
@@ -102,7 +103,7 @@ def replaced(name: str) -> Outcome:
     def outcome(status: Document) -> str | None:
         leaving = {member["name"]: member["leaving"] for member in status["members"]}
         # The member is still listed, but no longer marked as leaving.
-        if not leaving.get(name, "gone"):
+        if name in leaving and not leaving[name]:
             raise OperationFailed(f"{name} stays in the cluster: the replacement was cancelled")
         done = name not in leaving and status["phase"] == "healthy"
         return f"{name} has been replaced" if done else None
@@ -202,13 +203,14 @@ def paused(seconds: float) -> Outcome:
 
 def reseeded(before: Document) -> Outcome:
     """Return a status check that waits for a completed reseed that the status `before` lacks."""
-    seen_in_progress = []
+    seen_in_progress = False
 
     def outcome(status: Document) -> str | None:
+        nonlocal seen_in_progress
         if status["reseeds"][-1:] != before["reseeds"][-1:]:
             return str(status["reseeds"][-1]["text"])
         if status["reseed"] is not None:
-            seen_in_progress.append(status["reseed"])
+            seen_in_progress = True
         elif seen_in_progress or _taken_over(before, status):
             # The reseed has vanished without completing, or a new scheduler does not have it.
             raise OperationFailed(f"the reseed was abandoned: {status['why']}")
@@ -228,10 +230,11 @@ def restored(before: Document) -> Outcome:
 
     The restore may already be in progress in `before`.
     """
-    seen_in_progress = [before["restore"]] if restore_in_progress(before) else []
+    seen_in_progress = restore_in_progress(before) is not None
     abandon_reasons: list[str] = []
 
     def outcome(status: Document) -> str | None:
+        nonlocal seen_in_progress
         if status["restores"][-1:] != before["restores"][-1:]:
             return str(status["restores"][-1]["text"])
         reasons = status["reasons"]
@@ -241,11 +244,11 @@ def restored(before: Document) -> Outcome:
         restore = status["restore"]
         # Ignore an old, failed restore that the status `before` already showed.
         if restore is not None and (seen_in_progress or restore != before["restore"]):
-            seen_in_progress.append(restore)
+            seen_in_progress = True
             if restore["stage"] == "failed":
                 raise OperationFailed(f"the restore failed: {restore['failure']}")
         elif seen_in_progress or _taken_over(before, status):
-            why = "".join(f" ({text})" for text in abandon_reasons[-1:])
+            why = f" ({abandon_reasons[-1]})" if abandon_reasons else ""
             raise OperationFailed(
                 f"the restore was abandoned{why}; the cluster is {status['phase']}"
             )
@@ -261,7 +264,7 @@ def moved_in(status: Document) -> str | None:
         raise OperationFailed("the move-in was cancelled by etcd-mesos-ctl move-out")
     if status["phase"] != "healthy" or (migration is not None and migration["stage"]):
         return None
-    removed = [member["name"] for member in (migration or {"may_be_stopped": ()})["may_be_stopped"]]
+    removed = [member["name"] for member in migration["may_be_stopped"]] if migration else []
     advice = f"; you can now stop {', '.join(removed)}" if removed else ""
     return f"all members run on Mesos{advice}"
 
@@ -271,7 +274,8 @@ def external_member_added(name: str) -> Outcome:
     seen = set[str]()
 
     def outcome(status: Document) -> str | None:
-        command = (status["outside"] or {"start": ""})["start"]
+        migration = status["outside"]
+        command = migration["start"] if migration else ""
         names = {member["name"] for member in status["members"]}
         # An earlier status listed the member, and this one does not.
         if name in seen - names:

@@ -121,7 +121,8 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
         for window in log["windows"][-1:]:
             stored = view.log_of_cluster(window["cluster_id"])
             stored.extend_idle_period(window["last_revision"], window_end(window))
-        if behind := log["unstored_seconds"] > 0 and at.time <= now and not reaches(log, at, now):
+        behind = log["unstored_seconds"] > 0 and at.time <= now and not reaches(log, at, now)
+        if behind:
             why = f": {log['failure']}" if log["failure"] else ""
             seconds = log["unstored_seconds"]
             connection.reporter.caveat(
@@ -183,8 +184,8 @@ def select(
 ) -> Selection:
     """Find the backup `name` at the moment `at`, and report the choice.  Raises EtcdMesosError.
 
-    `snapshot_alone` skips the change log unless `at` is set.  `living` means that the restore goes
-    into a running cluster.
+    `snapshot_alone` skips the change log unless `at` is set.  `living` means that the
+    restore goes into a running cluster.
     """
     source = source_named(name, report_moment(connection.reporter, at))
     folder = open_folder(connection, location, source.at)

@@ -75,7 +75,9 @@ def local_path(source: str, *, at_moment: bool) -> Path | None:
     if at_moment and is_backup_name(path.stem) and path.with_suffix(MANIFEST_SUFFIX).exists():
         return None
     # If there is no such file, `latest` or a backup's name selects a backup in that folder.
-    return path if path.exists() or not (file_name == LATEST or is_backup_name(file_name)) else None
+    if not path.exists() and (file_name == LATEST or is_backup_name(file_name)):
+        return None
+    return path
 
 
 @contextmanager

@@ -119,7 +119,7 @@ class ZooKeeperSchedulers:
             raise BadUsage(
                 f"-admin={self._url}: there are several clusters; add the /NAME of one: {several}"
             )
-        return f"{path}/{''.join(clusters)}" if clusters else path
+        return f"{path}/{clusters[0]}" if clusters else path
 
     def _children(self, path: str) -> list[str]:
         """Return the children of `path`, or an empty list if it does not exist."""

@@ -127,7 +127,7 @@ def _proxies(environment: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     """
     variables = {name: environment.get(name) or environment.get(name.lower()) for name in _PROXIES}
     public = {name: value for name, value in variables.items() if value and "@" not in value}
-    return tuple(public.items()) if _PROXIES[0] in public else ()
+    return tuple(public.items()) if "HTTPS_PROXY" in public else ()
 
 
 def restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:

@@ -93,7 +93,8 @@ def _check_admin_urls(urls: Sequence[str]) -> None:
 def _check_tls_settings(config: ProxyConfig) -> None:
     files = (config.ca_cert_file, config.cert_file, config.key_file)
     # With -front=tcp, the CA alone is allowed: it verifies schedulers that use -admin-tls.
-    if not any(files[1:] if config.front_kind is FrontKind.TCP else files):
+    client_files = (config.cert_file, config.key_file)
+    if not any(client_files if config.front_kind is FrontKind.TCP else files):
         return
     if not all(files):
         raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
@@ -177,8 +178,10 @@ def cluster_finder(
 
 def warnings(config: ProxyConfig) -> list[str]:
     """Return one line for each setting that is allowed but risky."""
-    lines, host = permission_warnings(config), config.listen[0]
-    if config.cert_file and not (host in ("localhost", "::1") or host.startswith("127.")):
+    lines = permission_warnings(config)
+    host, _ = config.listen
+    is_loopback = host in ("localhost", "::1") or host.startswith("127.")
+    if config.cert_file and not is_loopback:
         lines.append(
             f"any client that reaches {host} can use etcd without TLS, via this proxy's certificate"
         )

@@ -108,7 +108,7 @@ def _host_of(endpoint: str, flag: str) -> str:
 def _access(config: TargetConfig, url: TargetUrl, side: Side, credentials: Side | None) -> Access:
     """Read the credentials and S3 settings for the backups at `url`.  Raises BadUsage.
 
-    `side` selects the -backup-… or -restore-… flags for S3, and `credentials` does so for the file.
+    `side` selects the -backup-… or -restore-… flags for S3, and `credentials` for the file.
     """
     s3 = s3_settings(config, side)
     virtual = url.scheme == "s3" and s3["s3_addressing"] == VIRTUAL
@@ -137,7 +137,8 @@ def _aws_profile(lines: Sequence[str]) -> tuple[str, ...]:
     """
     assignments = [line.replace(" ", "").partition("=") for line in lines]
     profile = {name: value for name, _, value in assignments}
-    if len(profile) != len(assignments) or "aws_session_token" in profile:
+    has_repeated_keys = len(profile) != len(assignments)  # as in a file with several profiles
+    if has_repeated_keys or "aws_session_token" in profile:
         return ()
     key, secret = profile.get("aws_access_key_id"), profile.get("aws_secret_access_key")
     return (f"{key}:{secret}",) if key and secret else ()

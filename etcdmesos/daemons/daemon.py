@@ -117,7 +117,8 @@ class Daemon(ABC):
                 status = runtime.run()
                 outcome = self._finish(Exit(status=status, reason=runtime.exit_reason))
             if outcome.status:
-                raise (BadUsage if outcome.status == 2 else DaemonFailed)(outcome.reason)
+                error_class = BadUsage if outcome.status == 2 else DaemonFailed
+                raise error_class(outcome.reason)
         except BaseException as error:
             self._outcome.set_exception(error)
         else:

@@ -57,7 +57,8 @@ def check_client_certificates(folder: Path, certificates: Certificates, now: flo
             log.warning("%s", error)
             continue
         if authority.trusts_client(pem):
-            expiries[path] = validity(pem)[1]
+            _, not_after = validity(pem)
+            expiries[path] = not_after
         elif path.name == "proxy.crt":  # other certificates may be for Mesos or ZooKeeper
             log.warning("%s is not from this cluster's CA: %s", path, RENEW)
     if expired := [f"{path} expired at {iso(at)}" for path, at in expiries.items() if at <= now]:
@@ -142,8 +143,10 @@ def _scheduler_runs(config: SchedulerConfig, addresses: Addresses) -> bool:
 
     Both HTTPS and HTTP are tried, because it may have been started with another -admin-tls.
     """
+    if not config.admin_port:
+        return False
     address = f"{bracketed(addresses.listen)}:{config.admin_port}"
-    for scheme in ("https", "http") if config.admin_port else ():
+    for scheme in ("https", "http"):
         with suppress(EtcdMesosError, KeyError, TypeError, ValueError):
             ca_file = config.ca_cert_file if scheme == "https" else ""
             identity = (

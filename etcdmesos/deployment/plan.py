@@ -76,7 +76,7 @@ def plan(
 ) -> Plan:
     """Return all settings of a new cluster, with its generated secrets.  Raises BadUsage.
 
-    `chosen` has the operator's flags, and `config` is the parsed result of `with_defaults(chosen)`.
+    `config` is the operator's flags, parsed after `with_defaults`.
     """
     _reject_passwords(config)
     settings = {"cluster-name": config.cluster_name, **with_defaults(chosen)}

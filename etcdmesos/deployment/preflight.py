@@ -140,9 +140,8 @@ class _Preflight:
 
         def check(name: str, run: Callable[[], str], *needs: str, after: str = "") -> Check:
             """Define a check that waits for `after`, and is skipped if any of `needs` fails."""
-            return Check(
-                name, run, _REMEDIES[name], needs, (after,) if after else (), name not in _REMOTE
-            )
+            waits_for = (after,) if after else ()
+            return Check(name, run, _REMEDIES[name], needs, waits_for, local=name not in _REMOTE)
 
         # With invalid disk sizes, the agents' capacity cannot be judged.
         sizes = ("disks",) if self._size_error else ()
@@ -207,7 +206,8 @@ class _Preflight:
         url = zookeeper_url(
             "zk-framework-persist", self._config.zk_framework_persist, master.zookeeper_login
         )
-        self._record_zookeeper, user = url, url.user if url and url.user else "none"
+        self._record_zookeeper = url
+        user = url.user if url and url.user else "none"
         return f"login for Mesos: {principal}; login for the record: {user}"
 
     def _check_master(self) -> str:

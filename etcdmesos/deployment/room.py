@@ -52,14 +52,16 @@ def check_room(
     unusable |= places.shortages_by_agent(offers, settings)
     unusable |= places.excluded_by_constraints(offers, missing + 1, settings, placed)
     # Do not report an agent as unusable if it already has its one member.
-    for member in placed if settings.single_instance_per_agent else ():
-        unusable.pop(member.agent_id, None)
+    if settings.single_instance_per_agent:
+        for member in placed:
+            unusable.pop(member.agent_id, None)
 
     details = f"agents: {len(agents)}"
     details += f"; members that already have one: {len(placed)}" if placed else ""
     details += f"; {describe_exclusions(unusable)}" if unusable else ""
     if room < missing:
-        raise Problem(f"room for only {len(placed) + room} of {size} members ({details})", REMEDY)
+        capacity = len(placed) + room
+        raise Problem(f"room for only {capacity} of {size} members ({details})", REMEDY)
     _check_quota(model, state.quota_left, offers, missing, bootstrap=not placed)
     fits = f"room for {size} of {size} members"
     if room == missing:

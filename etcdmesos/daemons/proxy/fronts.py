@@ -55,7 +55,9 @@ def describe(config: ProxyConfig, etcd: Path | None) -> Front:
 def _address(config: ProxyConfig, wildcard_as: str = "") -> str:
     """Return the host:port for clients.  `wildcard_as` replaces a host such as 0.0.0.0."""
     host, port = config.listen
-    return f"{bracketed(wildcard_as if wildcard_as and host in ANY_ADDRESS else host)}:{port}"
+    if wildcard_as and host in ANY_ADDRESS:
+        host = wildcard_as
+    return f"{bracketed(host)}:{port}"
 
 
 def _tls_options(config: ProxyConfig) -> tuple[str, ...]:

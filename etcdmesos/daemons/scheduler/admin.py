@@ -88,7 +88,8 @@ class AdminInterface:
         )
         server.start()
         resources.callback(server.close)
-        scheme, port = "https" if identity else "http", config.advertise_admin_port or server.port
+        scheme = "https" if identity else "http"
+        port = config.advertise_admin_port or server.port
         return f"{scheme}://{bracketed(addresses.advertised)}:{port}"
 
     def stop_recording(self) -> None:

@@ -28,7 +28,8 @@ class BackupServices:
     """What these ports share: the cached catalogue, and the newest changes in memory."""
 
     def __init__(self, setup: SchedulerSetup, programs: ProgramSet) -> None:
-        self._config, self._backups = config, backups = setup.config, setup.backups
+        self._config = config = setup.config
+        self._backups = backups = setup.backups
         self._cache = CatalogueCache()
         self._tools = Tools(
             etcd=programs.etcd,
