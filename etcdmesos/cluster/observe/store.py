@@ -45,8 +45,9 @@ def handle_record_loaded(context: Context) -> Context:
     leadership = context.model.leadership
     store = context.model.store
     own_epoch = leadership.epoch  # This is 0 until this scheduler has claimed the record.
-    if store.read_is_stale or (own_epoch and not leadership.held):
-        # The read began before this scheduler became active, or its leadership is suspended.
+    leadership_suspended = own_epoch and not leadership.held
+    if store.read_is_stale or leadership_suspended:
+        # A stale read is one that began before this scheduler became active.
         return context.update(store=evolve(store, read_is_stale=False))
     record = loaded or Record(
         cluster_name=settings.cluster_name,

@@ -119,8 +119,6 @@ def without_members_ports(model: Model, offer: Offer) -> Offer:
     member_ports = [
         port for m in model.record.members if m.host == offer.address for port in m.ports
     ]
-    return (
-        evolve(offer, resources=without_ports(offer.resources, member_ports))
-        if member_ports
-        else offer
-    )
+    if not member_ports:
+        return offer
+    return evolve(offer, resources=without_ports(offer.resources, member_ports))

@@ -101,7 +101,8 @@ def restart_placement(
         pool.resources = with_claim_usable(pool.resources, claim)
         # The reserved memory is enough, but use the full amount if the agent has it.
         with_wanted_memory = evolve(settings, memory=wanted_memory)
-        settings = with_wanted_memory if _capacity(pool.resources, with_wanted_memory) else settings
+        if _capacity(pool.resources, with_wanted_memory):
+            settings = with_wanted_memory
         offered_ports = port_ranges(pool.resources)
         has_ports = all(any(r.begin <= port <= r.end for r in offered_ports) for port in ports)
         volume_missing = member.volume and not volumes
@@ -319,11 +320,9 @@ def _capacity(resources: tuple[Resource, ...], settings: Settings) -> int:
     )
     counts = [available // needed for available, needed in needs if needed > 0]
     capacity = min(offered.ports // ports_per_member(settings), *counts)
-    return (
-        capacity
-        if settings.volumes is None
-        else min(capacity, volume_capacity(resources, settings))
-    )
+    if settings.volumes is None:
+        return capacity
+    return min(capacity, volume_capacity(resources, settings))
 
 
 def _thousandths(amount: float) -> int:

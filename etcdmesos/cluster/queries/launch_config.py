@@ -77,7 +77,9 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     They are normally saved with the task, in `given`.  A rebuilt record lacks them, and so does a
     record of the first release.  The user and the resources then come from the master's state.
     """
-    task, master_state, settings = member.tasks[-1], model.mesos.master_state, model.settings
+    task = member.tasks[-1]
+    master_state = model.mesos.master_state
+    settings = model.settings
     if task.given or master_state is None:
         return task.given
     for framework in master_state.frameworks:

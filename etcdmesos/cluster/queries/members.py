@@ -102,13 +102,12 @@ def is_unreachable(model: Model, member: Member) -> bool:
     """
     master_state = model.mesos.master_state
     not_dead = [status for status in statuses(model, member) if not status.dead]
+
+    def agent_unregistered(status: TaskStatus) -> bool:
+        return master_state is not None and status.agent_id not in master_state.registered_agents
+
     return bool(not_dead) and all(
-        status.state is TaskState.UNREACHABLE
-        or (
-            status.unreachable
-            and master_state is not None
-            and status.agent_id not in master_state.registered_agents
-        )
+        status.state is TaskState.UNREACHABLE or (status.unreachable and agent_unregistered(status))
         for status in not_dead
     )
 

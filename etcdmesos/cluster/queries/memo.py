@@ -20,9 +20,12 @@ def memoised(function: Callable[[V, *Ts], T]) -> Callable[[V, *Ts], T]:
 
     def cached(value: V, *args: *Ts) -> T:
         nonlocal last
-        entry = last  # (first argument, other arguments, result)
-        if entry is None or entry[0] is not value or entry[1] != args:
-            last = entry = (value, args, function(value, *args))
-        return entry[2]
+        if last is not None:
+            last_value, last_args, last_result = last
+            if last_value is value and last_args == args:
+                return last_result
+        result = function(value, *args)
+        last = (value, args, result)
+        return result
 
     return update_wrapper(cached, function)

@@ -12,9 +12,9 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import parse_update_data
 
 VALID_SECONDS = 10.0
-"""An irreversible step may rely on a look for this long."""
+"""An irreversible step may rely on a search for this long."""
 FIRST_PAUSE_SECONDS = 30.0
-"""Routine looks are at least this far apart, because each fills a sandbox with programs."""
+"""Routine searches are at least this far apart, because each fills a sandbox with programs."""
 
 
 def found_no_data(status: TaskStatus) -> bool:

@@ -43,7 +43,8 @@ def mixed_versions_warning(model: Model, versions: Versions) -> Reason | None:
 
     In such a cluster, a 3.4 member stores a new password as empty.
     """
-    old, new = _members_running(versions, OLD), _members_running(versions, NEW)
+    old = _members_running(versions, OLD)
+    new = _members_running(versions, NEW)
     if old and new and auth_enabled(model):
         return Reason(Code.ETCD_VERSIONS_MIXED, old=old, new=new)
     return None

@@ -61,9 +61,8 @@ def is_listed_with_data(model: Model, member: Member) -> bool:
 def written_off(model: Model, member: Member) -> bool:
     """Return whether the member's data was not found, or the operator has declared it dead."""
     last_status = model.tasks.get(member.tasks[-1].id)
-    return member.data_gone or (
-        last_status is not None and last_status.state is TaskState.GONE_BY_OPERATOR
-    )
+    declared_dead = last_status is not None and last_status.state is TaskState.GONE_BY_OPERATOR
+    return member.data_gone or declared_dead
 
 
 def may_turn_up(model: Model, member: Member) -> bool:
@@ -88,9 +87,8 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
     if lost_data_while_others_serve(model, member, now):
         return False
     restart = model.restarts.get(member.name)
-    if member.id in corrupt_ids(model, now) or (
-        restart is not None and restart.tries >= MAX_RESTARTS
-    ):
+    restarts_exhausted = restart is not None and restart.tries >= MAX_RESTARTS
+    if member.id in corrupt_ids(model, now) or restarts_exhausted:
         return False
     task_statuses = statuses(model, member)
     draining = any(status.reason == DRAINED or DOWN in status.message for status in task_statuses)
@@ -192,7 +190,8 @@ def missing_etcd_blocker(model: Model, now: float) -> Reason | None:
     if not blocked or not quorum_missing(model, now):
         return None
     versions = tuple(dict.fromkeys(version_of(member) for member in blocked))
-    names, configured = tuple(m.name for m in blocked), model.settings.artifacts.etcd_version
+    names = tuple(m.name for m in blocked)
+    configured = model.settings.artifacts.etcd_version
     return Reason(Code.ETCD_OF_THE_DATA, members=names, ran=versions, given=configured)
 
 

@@ -60,9 +60,8 @@ def compare_members(
         return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step
     stalling = tuple(name for name, view in views.items() if _disk_stalls(view))
     stuck = tuple(name for name, view in views.items() if view.stalled_for >= stuck_after)
-    writes_wait_for_disks = has_quorum(len(views), voters) and not has_quorum(
-        len(views) - len(stalling), voters
-    )
+    not_stalling = len(views) - len(stalling)
+    writes_wait_for_disks = has_quorum(len(views), voters) and not has_quorum(not_stalling, voters)
     return Performance(
         # While the whole cluster waits for its disks, the members take turns to be behind.
         stuck=() if writes_wait_for_disks else stuck,

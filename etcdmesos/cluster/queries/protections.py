@@ -154,7 +154,8 @@ def backup_flags_blocker(model: Model) -> Reason | None:
 
     They may be the newest copy of the data.
     """
-    own, cluster = Protections.of(model.settings), model.record.protections
+    own = Protections.of(model.settings)
+    cluster = model.record.protections
     lacks_log = cluster.change_log_interval and not own.change_log_interval
     if lacks_log or any(_flags_to_reach_target(own, cluster)):
         return Reason(Code.BACKUPS_NOT_CONFIGURED, flags=" ".join(missing_flags(model)))

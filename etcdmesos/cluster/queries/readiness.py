@@ -25,7 +25,8 @@ def readiness_blocker(model: Model) -> Reason | None:
     if mesos.subscribed or model.framework_uninstalled:
         return None
     if mesos.framework_removed:
-        name, framework = model.settings.cluster_name, record.framework_id
+        name = model.settings.cluster_name
+        framework = record.framework_id
         return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=framework)
     # A new framework is not registered before it may bootstrap a cluster.
     blocker = None

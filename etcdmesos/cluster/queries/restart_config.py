@@ -107,7 +107,8 @@ def _keeping_capacity(model: Model, member: Member) -> Settings:
     settings, previous = model.settings, launched_with(model, member)
     if member.renewal == BY_ROLLOUT:
         return settings
-    disk, quota = float(previous.get("disk", 0)), int(previous.get("quota-backend-bytes", 0))
+    disk = float(previous.get("disk", 0))
+    quota = int(previous.get("quota-backend-bytes", 0))
     latest = model.member_view(member.name).latest
     if not quota and latest is not None and latest.db_size > settings.quota_bytes:
         # The quota was not saved.  It was at most a quarter of the disk and the volume (in MiB).
@@ -125,8 +126,10 @@ def resource_choices(model: Model, member: Member) -> Iterator[Settings]:
     A member that ran out of memory first tries more memory.  The last choice is limited to the
     member's previous resources, because its agent may be too small for the current flags.
     """
-    last_status, restart = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
-    settings, previous = _keeping_capacity(model, member), launched_with(model, member)
+    last_status = model.tasks.get(member.tasks[-1].id)
+    restart = model.restarts.get(member.name)
+    settings = _keeping_capacity(model, member)
+    previous = launched_with(model, member)
     if last_status is not None and last_status.reason == OUT_OF_MEMORY:
         # Double the memory with each restart.
         earlier_restarts = restart.tries if restart is not None else 0

@@ -58,13 +58,15 @@ def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | 
         return None
     oldest, name = min((version, name) for name, version in versions.items())
     cluster = parse_version(model.membership.cluster_version) or oldest
+    configured_minor = configured[:2]  # such as (3, 5)
+    cluster_minor = cluster[:2]
     next_minor = (oldest[0], oldest[1] + 1)
-    if configured[:2] < cluster[:2]:
-        return Reason(Code.ETCD_TOO_OLD, given=text, version=format_version(cluster[:2]))
+    if configured_minor < cluster_minor:
+        return Reason(Code.ETCD_TOO_OLD, given=text, version=format_version(cluster_minor))
     details = {"given": text, "member": name, "runs": format_version(oldest)}
-    if configured[:2] > next_minor:
+    if configured_minor > next_minor:
         return Reason(Code.ETCD_TOO_NEW, **details, version=format_version(next_minor))
-    minimum = MIN_UPGRADE_FROM.get(configured[:2], oldest)
+    minimum = MIN_UPGRADE_FROM.get(configured_minor, oldest)
     if oldest < minimum:
         return Reason(Code.ETCD_UPGRADE_FIRST, **details, version=format_version(minimum))
     log_blockers = (
@@ -110,7 +112,8 @@ def backup_version_blocker(model: Model, backup: str, etcd_version: str) -> Reas
     cannot be undone.
     """
     text = model.settings.artifacts.etcd_version
-    configured, source = parse_version(text), parse_version(etcd_version)
+    configured = parse_version(text)
+    source = parse_version(etcd_version)
     if configured is None or source is None or configured[:2] >= source[:2]:
         return None
     versions = {"taken": etcd_version, "given": text, "version": format_version(source[:2])}

@@ -43,7 +43,7 @@ def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[History
 
 
 def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
-    """Rebuild an operator's unfinished request (an `Order`) from its history entry.
+    """Rebuild an operator's unfinished request from its history entry.
 
     Return None if the request was refused, or was complete at once.  `about` holds the entry's
     details, and `at` is its Unix time.

@@ -44,7 +44,8 @@ class Order:
 
     def predates_failover(self, model: Model) -> bool:
         """Return whether an earlier scheduler accepted the request, so unsaved progress is lost."""
-        return self.id.partition(".")[0] != str(model.record.epoch)
+        accepted_in_epoch, _, _ = self.id.partition(".")
+        return accepted_in_epoch != str(model.record.epoch)
 
     def has_completed(
         self, before: Model, listed_before: Recoveries, listed_after: Recoveries

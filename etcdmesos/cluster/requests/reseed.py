@@ -173,12 +173,9 @@ def _describe_health(model: Model, member: Member, now: float) -> str:
     if is_silent_without_report(model, member, now):
         return f"{silence}, but Mesos still reports it as running"
     if member not in reachable_members(model):
-        unreachable = is_unreachable(model, member)
-        return (
-            "is unreachable, and may still serve"
-            if unreachable
-            else "has not been reported by Mesos"
-        )
+        if is_unreachable(model, member):
+            return "is unreachable, and may still serve"
+        return "has not been reported by Mesos"
     note = "; it is a learner, so it may lack most of the data" if is_learner(model, member) else ""
     if silent_for(model, member, now):
         return f"{silence}, but its executor is reachable{note}"

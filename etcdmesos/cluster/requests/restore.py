@@ -259,10 +259,12 @@ def _describe_source(
     """
     if source.path:
         return [f"{source.path}, on this scheduler's host, is checked when it is restored"]
-    if source.folder or (backup is None and source.at in (None, END)):
+    is_point_in_time = source.at not in (None, END)
+    if source.folder or (backup is None and not is_point_in_time):
         return [f"{source} is checked when it is restored"]
-    if source.at not in (None, END) or backup is None:
+    if is_point_in_time or backup is None:
         return [f"the moment is {source.at}; {describe_windows(restorable_windows(model))}"]
+    # Find the part of the change log that continues this backup.
     periods = (
         period for period in restorable_windows(model) if period.cluster_id == backup.cluster_id
     )

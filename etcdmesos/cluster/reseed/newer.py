@@ -68,12 +68,10 @@ def retry_failed_reads(context: Context) -> Context:
     failed_log_read = change_log.failed_search(context.model)
     if model.unread_backup is not None:
         context = _request_backup_check(context, model.unread_backup.source)
+    if failed_log_read is None:
+        return context
     # `continuation.after` is the revision after which the failed read began.
-    return (
-        context
-        if failed_log_read is None
-        else _search_backup_target(context, failed_log_read.continuation.after)
-    )
+    return _search_backup_target(context, failed_log_read.continuation.after)
 
 
 # The change log
@@ -196,11 +194,9 @@ def _source_for(model: Model, backup: Manifest) -> Source:
 def check_newer_backup(context: Context) -> Context:
     """If a backup is newer than every surviving member's data, have it read and verified."""
     backup = _backup_newer_than_survivors(context.model)
-    return (
-        context
-        if backup is None
-        else _request_backup_check(context, _source_for(context.model, backup))
-    )
+    if backup is None:
+        return context
+    return _request_backup_check(context, _source_for(context.model, backup))
 
 
 def _request_backup_check(context: Context, source: Source) -> Context:

@@ -76,12 +76,9 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
     fields = command_fields(model, member)
     assert reseed is not None
     if reseed.stage is ReseedStage.MEASURING:
-        token = model.write_probe.user_token
-        return (
-            orders.TakeSnapshot(**fields, user_token=token)
-            if needs_snapshot(model, member)
-            else None
-        )
+        if not needs_snapshot(model, member):
+            return None
+        return orders.TakeSnapshot(**fields, user_token=model.write_probe.user_token)
     if reseed.stage is ReseedStage.RELEASING:
         # The reseed was abandoned, so etcd may run on its old data again.
         released = is_released(model, member)

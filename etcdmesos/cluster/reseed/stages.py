@@ -190,8 +190,9 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 def _majority_returned(model: Model) -> bool:
     """Return whether a majority is reachable now, but was not when the current reseed began."""
-    loss = model.quorum_watch
-    return loss is not None and loss.majority_reachable_since is None and majority_reachable(model)
+    watch = model.quorum_watch
+    majority_was_missing = watch is not None and watch.majority_reachable_since is None
+    return majority_was_missing and majority_reachable(model)
 
 
 def _stage_deadline(model: Model, timeout: float) -> float:
@@ -349,18 +350,15 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
         )
     if member not in reachable_members(model):
         return d.Extended()  # leave this stage, and compare the remaining candidates
-    # `search.continuation` is the range of revisions to add.
+    # `search.continuation` is the range of revisions to add to the snapshot.
     search = change_log.search_for(model, member)
     report = report_of(model, member)
     idle = reports_state(model, member, ExecutorState.HELD)
     deadline = _stage_deadline(model, copy_timeout(model))
     if search is None:  # an earlier scheduler began this stage
         return d.Extended() if idle or context.now >= deadline else NotYet(deadline)
-    if (
-        report is not None
-        and report.extended
-        and report.extended.committed_revision >= search.continuation.last
-    ):
+    extended_snapshot = report.extended if report is not None else None
+    if extended_snapshot and extended_snapshot.committed_revision >= search.continuation.last:
         return d.Extended()
     why = command_failure(report, orders.ExtendSnapshot)
     if not why and idle and command_timed_out(context, member, _confirmation_timeout(model)):
@@ -369,6 +367,7 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
         return NotYet(deadline)
     why = why or f"it took longer than {copy_timeout(model):g} s"
     why = f"could not be added to the snapshot of {member.name}: {why}"
+    # Rule out the replay of the change log, and not the member.
     return d.CandidateFailed(member=change_log.NOT_EXTENDED, why=why)
 
 

@@ -88,9 +88,8 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
     if source is None or source.snapshot is None:
         return context
     snapshot = source.snapshot
-    committed = snapshot.committed_revision == snapshot.revision or _log_is_committed(
-        context.model, source
-    )
+    snapshot_is_committed = snapshot.committed_revision == snapshot.revision
+    committed = snapshot_is_committed or _log_is_committed(context.model, source)
     term = source.position.last_term
     return start_undo_backup(context, source.member, snapshot, term, committed=committed)
 

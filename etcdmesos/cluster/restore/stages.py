@@ -206,11 +206,9 @@ def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
 
 def _decide_in_ending(context: Context, restore: Restore) -> Decision | NotYet:
     """Wait until the member that failed to restore the backup has exited or is unreachable."""
-    return (
-        d.MemberGone(why=restore.failure)
-        if all_tasks_dead_or_unreachable(context.model)
-        else NotYet()
-    )
+    if all_tasks_dead_or_unreachable(context.model):
+        return d.MemberGone(why=restore.failure)
+    return NotYet()
 
 
 _DECIDE_BY_STAGE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | NotYet]] = {

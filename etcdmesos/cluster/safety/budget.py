@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.record import Member
 
 @frozen(kw_only=True)
 class Budget:
-    """The budget lists the names of the voters that are out of service."""
+    """These are the names of the voters that are out of service."""
 
     down: tuple[str, ...]
     """These voters do not serve with a quorum, missed their last probe, or have corrupt data."""
@@ -27,7 +27,7 @@ class Budget:
 
 
 def budget(model: Model, now: float) -> Budget:
-    """Return the voters that are out of service: down, being killed, or defragmenting (`busy`)."""
+    """Return the voters that are out of service: down, being killed, or defragmenting."""
     health = assess(model, now)
     members = voters(model.record)
     damaged = corrupt_ids(model, now)

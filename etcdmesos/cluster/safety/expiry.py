@@ -78,7 +78,8 @@ def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
     if not has_usable_data(model, member):
         return Reason(Code.DATA_GONE, members=(member.name,))
     if artifacts_without_quorum(model, member) is None:
-        ran, configured = (version_of(member),), model.settings.artifacts.etcd_version
+        ran = (version_of(member),)
+        configured = model.settings.artifacts.etcd_version
         return Reason(Code.ETCD_OF_THE_DATA, members=(member.name,), ran=ran, given=configured)
     return volume_role_blocker(model, [member])
 

@@ -153,7 +153,7 @@ def _grant_unless(reason: Reason | None) -> Verdict:
 
 
 def _grant_if(decided: bool) -> Verdict:
-    """Grant an act if its precondition `decided` holds, or else wait with a generic reason."""
+    """Grant an act if its precondition holds, or else wait with a generic reason."""
     return Granted() if decided else Wait(Reason(Code.NOT_DECIDED))
 
 
@@ -164,7 +164,8 @@ def _deny() -> Verdict:
 
 def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     """Decide whether to kill a task, whether it belongs to a member, a former member or neither."""
-    record, member = model.record, model.record.member_of_task(act.task_id)
+    record = model.record
+    member = model.record.member_of_task(act.task_id)
     if record.uninstalling:
         return Granted()
     if (leftover := record.leftover_of_task(act.task_id)) is not None:
@@ -309,7 +310,7 @@ def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Ver
     for operation in Operation:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
-    return _grant_unless(None if assess(model, now).serving else Reason(Code.CLOSING_NEEDS_QUORUM))
+    return Granted() if assess(model, now).serving else Wait(Reason(Code.CLOSING_NEEDS_QUORUM))
 
 
 def _may_raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
@@ -398,7 +399,8 @@ def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> V
 
 def expired_backups(model: Model) -> tuple[str, ...]:
     """Return the backups that are past their retention and no longer needed, oldest first."""
-    settings, catalogue = model.settings.backups, model.backups.catalogue
+    settings = model.settings.backups
+    catalogue = model.backups.catalogue
     if settings is None or catalogue is None or missing_backups(model):
         return ()
     # Keep the backups that undo a restore (`before`), hold a former member's data, are being
@@ -584,7 +586,9 @@ def leftover_hold_command(model: Model, act: acts.HoldLeftover, now: float) -> o
     """Return the command that stops the etcd of a former member, or None if it is not granted."""
     if not allows(model, act, now):
         return None
-    task, epoch, generation = act.leftover.task, model.record.epoch, model.record.generation
+    task = act.leftover.task
+    epoch = model.record.epoch
+    generation = model.record.generation
     return orders.Hold(task_id=task.id, epoch=epoch, generation=generation, in_force=generation)
 
 
@@ -626,7 +630,8 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     If a volume must be kept, the member's other reservations are still released, because a new
     member may need them.  The result is None if there is nothing to release.
     """
-    model, unix_now = context.model, context.model.unix_time(context.now)
+    model = context.model
+    unix_now = context.model.unix_time(context.now)
     if readiness_blocker(model) is not None:
         return None
     record, released = model.record, []

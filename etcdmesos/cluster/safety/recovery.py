@@ -112,9 +112,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
     if in_force(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
-    if (
-        blocker := _intact_data_blocker(model, now, "reseed") or _disk_or_crash_blocker(model, now)
-    ) is not None:
+    blocker = _intact_data_blocker(model, now, "reseed") or _disk_or_crash_blocker(model, now)
+    if blocker is not None:
         return Wait(blocker)
     if (copy_blocker := _unreadable_copy_blocker(model)) is not None:
         return Wait(copy_blocker)
@@ -163,9 +162,9 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
     verdict = _waited_long_enough(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict
-    if wait := wait_for_more_data(model, now) or wait_for_unread_backups(
-        model, watch.waiting_since, now
-    ):
+    if wait := wait_for_more_data(model, now):
+        return wait
+    if wait := wait_for_unread_backups(model, watch.waiting_since, now):
         return wait
     # Each voter that was just lost gets -reseed-timeout to return with its data.  A majority that
     # has just returned gets time to elect a leader.
@@ -270,7 +269,9 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
     ):
         return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
     if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
-        names, cause = tuple(m.name for m in blocked), model.tasks[blocked[0].tasks[-1].id].cause
+        names = tuple(m.name for m in blocked)
+        failed_task = blocked[0].tasks[-1]
+        cause = model.tasks[failed_task.id].cause
         return Reason(Code.RESTART_FAILS, members=names, said=cause, command=command)
     return None
 
@@ -279,7 +280,8 @@ def _disk_or_crash_blocker(model: Model, now: float) -> Reason | None:
     """Return a blocker if only slow or full disks, or etcd's crashes, prevent a quorum, or None."""
     if slow := assess(model, now).performance.stalling_disks:
         return Reason(Code.DISKS_TOO_SLOW, members=slow)
-    configs, reachable = configurations(model.record), reachable_members(model)
+    configs = configurations(model.record)
+    reachable = reachable_members(model)
     full = [member for member in reachable if down_reason(model, member) is Down.DISK_FULL]
     if _would_complete_quorum(model, full, configs):
         hosts = tuple(dict.fromkeys(member.hostname for member in full))
@@ -380,10 +382,10 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
     it would lose any writes that it has accepted.
     """
     seed, record = act.seed, model.record
-    if command_failure(report_of(model, seed), Seed) or (
-        model.has_exited(seed) and not has_data(model, seed)
-    ):
-        return Granted()  # the command to start it failed, or its data is lost anyway
+    if command_failure(report_of(model, seed), Seed):
+        return Granted()  # the command to start it failed
+    if model.has_exited(seed) and not has_data(model, seed):
+        return Granted()  # its data is lost anyway
     restarts = model.restarts.get(seed.name)
     if seed not in reachable_members(model):
         may_have_writes = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
@@ -392,7 +394,8 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
         if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
             return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
         return by_policy(model, may_have_writes, act.since, now)
-    view, report = model.member_view(seed.name), copies.copy_report(model, seed)
+    view = model.member_view(seed.name)
+    report = copies.copy_report(model, seed)
     # The record still has the old cluster's ID, so any other ID is that of the seed's new cluster.
     new_cluster_reports = [
         reported

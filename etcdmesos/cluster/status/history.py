@@ -194,9 +194,8 @@ def _etcd_leader_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     if old_leader and not leader:
         text = f"{old_leader} is no longer the leader"
     elif leader and (term > old_term or not old_leader):
-        text = f"{leader} is the leader in term {term}" + (
-            f" (was {old_leader})" if old_leader else ""
-        )
+        old_leader_note = f" (was {old_leader})" if old_leader else ""
+        text = f"{leader} is the leader in term {term}{old_leader_note}"
     else:
         return
     yield HistoryEntry(kind=HistoryKind.LEADER, text=text, about={"member": leader})
@@ -258,10 +257,8 @@ def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Itera
     status = event.status
     previous = before.tasks.get(status.task_id)
     # Reconciliation repeats known states every few minutes.
-    if previous is not None and (previous.state, previous.healthy) == (
-        status.state,
-        status.healthy,
-    ):
+    state_and_health = (status.state, status.healthy)
+    if previous is not None and (previous.state, previous.healthy) == state_and_health:
         return
     is_own_task = (
         before.record.member_of_task(status.task_id) is not None
@@ -368,10 +365,9 @@ def _membership_change_history(before: Record, after: Record) -> Iterator[Histor
         else:
             yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"stopped {in_progress_text}")
     if new is not None:
-        yield HistoryEntry(
-            kind=HistoryKind.CHANGE,
-            text=_CHANGE_TEXTS[new.kind][0].format(_changed_member_name(new)),
-        )
+        in_progress_template, _done_template = _CHANGE_TEXTS[new.kind]
+        text = in_progress_template.format(_changed_member_name(new))
+        yield HistoryEntry(kind=HistoryKind.CHANGE, text=text)
 
 
 def _changed_member_name(change: MembershipChange) -> str:

@@ -61,7 +61,7 @@ class Progress:
         return {"what": self.what, "steps": steps}
 
     def _state_of_step(self, index: int) -> str:
-        """Return "done", "now" or "next" for the step `index`.  `self.at` is the current step."""
+        """Return "done", "now" or "next" for the step `index`, which counts from 0."""
         if index < self.at:
             return "done"
         return "now" if index == self.at else "next"

@@ -34,9 +34,8 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
         # cluster's own, or if one of the two clusters was restored from the other.
         framework = origin_in(backup.name)
         restored_from = origin_in(backup.restored_from)
-        related = own_framework in (framework, restored_from) or framework == origin_in(
-            ancestor_backup(record)
-        )
+        is_own_or_descendant = own_framework in (framework, restored_from)
+        related = is_own_or_descendant or framework == origin_in(ancestor_backup(record))
         # Earlier versions left `backup.framework` empty and never marked an uninstall.  To avoid
         # false alarms after an upgrade, such backups count only if this scheduler has itself
         # started an empty cluster.

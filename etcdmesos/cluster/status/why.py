@@ -310,9 +310,8 @@ def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[R
     The members' databases fill up together, so one such warning is enough.
     """
     all_findings = findings(model, health, now)
-    extra_warnings = [
-        finding for finding in all_findings if finding.kind is FindingKind.NEAR_QUOTA
-    ][1:]
+    near_quota = [finding for finding in all_findings if finding.kind is FindingKind.NEAR_QUOTA]
+    extra_warnings = near_quota[1:]
     return (finding.reason for finding in all_findings if finding not in extra_warnings)
 
 
