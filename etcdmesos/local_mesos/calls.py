@@ -77,7 +77,7 @@ def parse(body: bytes) -> Json:
         value, end = _DECODER.raw_decode(text, len(text) - len(text.lstrip()))
     except json.JSONDecodeError as error:
         # Mesos' parser stops after a control character in a string, but before any other error.
-        consumed = error.msg.startswith("Invalid control character")
+        consumed = 1 if error.msg.startswith("Invalid control character") else 0
         raise _syntax_error(text[error.pos + consumed :]) from error
     except _NonJsonConstant as error:
         raise _syntax_error(text[text.index(str(error)) :]) from error
@@ -108,11 +108,13 @@ def _end_of_lone_surrogate(text: str) -> int | None:
     high_end = None
     for escape in _ESCAPE.finditer(text):
         code = int(escape[1] or "0", 16)
-        if high_end is not None and (escape.start() != high_end or not 0xDC00 <= code < 0xE000):
+        is_high = 0xD800 <= code < 0xDC00
+        is_low = 0xDC00 <= code < 0xE000
+        if high_end is not None and (escape.start() != high_end or not is_low):
             return high_end
-        if high_end is None and 0xDC00 <= code < 0xE000:
+        if high_end is None and is_low:
             return escape.end()
-        high_end = escape.end() if 0xD800 <= code < 0xDC00 else None
+        high_end = escape.end() if is_high else None
     return high_end
 
 

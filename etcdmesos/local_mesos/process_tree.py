@@ -55,8 +55,9 @@ def container_pids(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
     # Add children, and processes in the same group or session, until no more are found.
     while True:
         for pid in pids:
-            groups.add(table[pid][1])
-            sessions.add(table[pid][2])
+            _, group, session = table[pid]
+            groups.add(group)
+            sessions.add(session)
         own_group, own_session = os.getpgrp(), os.getsid(0)
         groups -= {own_group, 0}
         sessions -= {own_session, 0}

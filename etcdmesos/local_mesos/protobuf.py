@@ -145,6 +145,7 @@ ENUMS = {
 Json = dict[str, Any]
 
 _FIELD = re.compile(r"(\w+)([!?*])(\w+)(?:=(\S+))?")
+_REQUIRED, _REPEATED = "!", "*"
 _BITS = {"int32": 32, "int64": 64, "uint32": 32, "uint64": 64}
 _JSON_KINDS = {str: "string", int: "number", float: "number", bool: "boolean", dict: "object"}
 _BASE64 = re.compile(r"[A-Za-z0-9+/\s]*")
@@ -188,31 +189,26 @@ def convert(message: str, value: Any) -> Json:
 
 
 def _convert_message(message: str, value: Json) -> Json:
-    """Convert the known fields and fill in defaults.  The label "*" marks a repeated field."""
+    """Convert the fields that the protobuf type `message` has, and fill in their defaults."""
     fields = _fields(message)
     result = {name: field.default for name, field in fields.items() if field.default is not None}
     for name in sorted(fields.keys() & value.keys()):
         field = fields[name]
         raw = value[name]
-        if isinstance(raw, list) and field.label != "*" and field.kind != "any":
+        if isinstance(raw, list) and field.label != _REPEATED and field.kind != "any":
             raise NotAMessage(f"Not expecting a JSON array for field '{name}'")
-        elements = raw if isinstance(raw, list) and field.label == "*" else [raw]
-        items = [
-            item
-            for item in (
-                _convert_value(field, element) for element in elements if element is not None
-            )
-            if item is not None
-        ]
+        elements = raw if isinstance(raw, list) and field.label == _REPEATED else [raw]
+        converted = (_convert_value(field, element) for element in elements if element is not None)
+        items = [item for item in converted if item is not None]
         if items:
-            result[name] = items if field.label == "*" else items[0]
+            result[name] = items if field.label == _REPEATED else items[0]
     return result
 
 
 def _convert_value(field: _Field, value: Any) -> Any:
     """Convert one JSON value to the protobuf type of `field`.
 
-    An unknown enum value gives None, or an error if the field is required (label "!").
+    An unknown enum value gives None, or an error if the field is required.
     """
     name, label, kind, _ = field
     if kind == "any":
@@ -222,7 +218,7 @@ def _convert_value(field: _Field, value: Any) -> Any:
             return _convert_message(kind, value)
     elif kind in ENUMS:
         if isinstance(value, str):
-            if value not in _enum_values(kind) and label == "!":
+            if value not in _enum_values(kind) and label == _REQUIRED:
                 raise NotAMessage(f"Failed to find enum for '{value}'")
             return value if value in _enum_values(kind) else None
     elif isinstance(value, str | int | float):
@@ -287,7 +283,7 @@ def unparsed_remainder(text: str) -> str:
     for literal in ("null", "true", "false"):
         if text.startswith(literal[0]):
             matched = 1
-            while text[matched : matched + 1] == literal[matched : matched + 1] != "":
+            while matched < len(literal) and text.startswith(literal[: matched + 1]):
                 matched += 1
             return text[matched:]
     return re.sub(r"^[0-9][0-9+.eE-]*", "", text)
@@ -302,23 +298,22 @@ def normalize_base64(name: str, text: str) -> str:
         raise NotAMessage(f"Failed to base64 decode bytes field '{name}': {reason}")
     digits = "".join(text[:end].split())
     # A single leftover digit does not encode a whole byte, so drop it.
-    digits = digits[: len(digits) - (len(digits) % 4 == 1)]
-    return base64.b64encode(base64.b64decode(digits + "=" * (-len(digits) % 4))).decode()
+    if len(digits) % 4 == 1:
+        digits = digits[:-1]
+    padding = "=" * (-len(digits) % 4)
+    return base64.b64encode(base64.b64decode(digits + padding)).decode()
 
 
 def _missing_fields(message: str, value: Json, path: str) -> Iterator[str]:
-    """Yield the path of every missing required field, also in nested messages.
-
-    The label "!" marks a required field, and "*" a repeated one.
-    """
+    """Yield the path of every missing required field, also in nested messages."""
     fields = _fields(message).values()
     for field in fields:
-        if field.label == "!" and field.name not in value:
+        if field.label == _REQUIRED and field.name not in value:
             yield path + field.name
     for field in fields:
         if field.kind in MESSAGES and field.name in value:
             inner = value[field.name]
-            if field.label == "*":
+            if field.label == _REPEATED:
                 for number, element in enumerate(inner):
                     yield from _missing_fields(
                         field.kind, element, f"{path}{field.name}[{number}]."

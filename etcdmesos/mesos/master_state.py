@@ -89,6 +89,7 @@ _REQUIRED_LISTS = frozenset({"slaves", "frameworks"})
 _FRAMEWORK_FIELDS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
 _CURRENT_TASK_KEYS = ("tasks", "unreachable_tasks")
 _COMPLETED_TASKS_KEY = "completed_tasks"
+_ALL_TASK_KEYS = (*_CURRENT_TASK_KEYS, _COMPLETED_TASKS_KEY)
 _USED_RESOURCES_KEY = "used_resources"
 _SCALAR_RESOURCES = ("cpus", "mem", "disk")
 
@@ -337,10 +338,7 @@ class FrameworkSearch:
                 self._names[index] = str(value)
             case ("frameworks", int(index), "webui_url"):
                 self._urls[index] = str(value)
-            case ("frameworks", int(index), str(key), _) if key in (
-                *_CURRENT_TASK_KEYS,
-                _COMPLETED_TASKS_KEY,
-            ):
+            case ("frameworks", int(index), str(key), _) if key in _ALL_TASK_KEYS:
                 if self._label in (labels := _parse_task(value).labels):
                     self._label_values[index] = labels[self._label]
 

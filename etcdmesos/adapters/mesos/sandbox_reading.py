@@ -125,8 +125,8 @@ class Sandboxes:
             if enough or not begin or size - begin > MAX_TAIL_SCAN_BYTES:
                 return evolve(last_chunk, text=filtered)
             end, begin = begin, max(0, begin - CHUNK_BYTES)
-            data = self._read_bytes(agent, path, begin)[1][: end - begin]
-            text = data.decode(errors="replace") + text
+            _, data = self._read_bytes(agent, path, begin)
+            text = data[: end - begin].decode(errors="replace") + text
 
     def entries(self, agent_id: str, path: str) -> tuple[str, ...]:
         """Return the names in a folder.  Raises Unreadable, or Missing for an unknown path."""

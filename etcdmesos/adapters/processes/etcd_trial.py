@@ -93,7 +93,8 @@ class _TrialMember:
         """Return the spec of a single-member cluster on these loopback ports."""
         scheme = "https" if self.authority else "http"
         derived = self.derived
-        metrics = [f"--listen-metrics-urls=http://{_HOST}:{metrics_port}"] * derived.plain_metrics
+        metrics_option = f"--listen-metrics-urls=http://{_HOST}:{metrics_port}"
+        metrics = [metrics_option] if derived.plain_metrics else []
         return MemberSpec(
             name="trial",
             generation=1,
@@ -279,7 +280,8 @@ def _response_error(
             # A starting member may not respond yet, so only a certificate error counts then.
             silent = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
             problem = "" if silent and not is_certificate_error(str(error)) else str(error)
-            failing_since = failing_since if last_error else time.monotonic()
+            if not last_error:
+                failing_since = time.monotonic()
             last_error = problem
         if last_error and time.monotonic() - failing_since > _GRACE_SECONDS:
             return last_error
@@ -321,7 +323,8 @@ def _startup_error(member: _TrialMember) -> str:
                 # The ports 1, 2 and 3 are placeholders.
                 command = member.command(member.spec(1, 2, 3), str(data))
                 if problem := _exit_error([*command, *_UNIX_SOCKET_OPTIONS, *verbose], folder):
-                    return "" if str(data) in problem else problem
+                    reached_data_directory = str(data) in problem
+                    return "" if reached_data_directory else problem
     except (OSError, subprocess.TimeoutExpired) as error:
         log.warning("could not test the etcd options", extra={"reason": str(error)})
     return ""

@@ -22,9 +22,8 @@ def find_binary(flag: str, explicit_path: str, name: str, beside: Path, *others:
     Raises BadUsage, naming `flag`, if the program is missing or not readable and executable.
     """
     folders = (beside, *map(Path, filter(None, os.get_exec_path())), *others)
-    for candidate in (
-        [Path(explicit_path)] if explicit_path else [folder / name for folder in folders]
-    ):
+    candidates = [Path(explicit_path)] if explicit_path else [folder / name for folder in folders]
+    for candidate in candidates:
         if os.path.isfile(candidate):  # False in a folder that this user cannot enter
             if not os.access(candidate, os.R_OK | os.X_OK):
                 raise BadUsage(f"-{flag}={candidate}: must be readable and executable by this user")

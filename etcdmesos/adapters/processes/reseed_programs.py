@@ -151,7 +151,7 @@ class ProgramRunner:
     def run_etcd(self, command: Sequence[str], client_url: str) -> Iterator[TemporaryEtcd]:
         """Start etcd with `command`, and stop it when the `with` block ends."""
         exits = self._start(command)
-        results: list[ProcessExit | CannotStart] = []
+        results: list[ProcessExit | CannotStart] = []  # gets one item, when etcd has exited
 
         def wait_for_exit(seconds: float) -> str:
             """Wait up to `seconds`, and return why etcd has exited, or "" if it still runs."""
@@ -164,11 +164,8 @@ class ProgramRunner:
             self._child.signal(self._run_number, signal.SIGTERM)
             reason = wait_for_exit(STOP_TIMEOUT) or f"did not exit within {STOP_TIMEOUT:g} s"
             # After a graceful shutdown, etcd kills itself with the signal that it received.
-            if not (
-                results
-                and isinstance(results[0], ProcessExit)
-                and results[0].wait_status in _CLEAN_EXIT_STATUSES
-            ):
+            result = results[0] if results else None
+            if not (isinstance(result, ProcessExit) and result.wait_status in _CLEAN_EXIT_STATUSES):
                 raise CannotStart(f"the temporary etcd {reason}")
 
         try:

@@ -211,8 +211,10 @@ class TcpFront:
         member = opened.enter_context(socket.socket(family))
         _configure(member)
         await self._loop.sock_connect(member, address)
-        if not (self._identity and endpoint.uses_tls) or first_bytes.startswith(TLS_HANDSHAKE):
+        if not (self._identity and endpoint.uses_tls):
             return member
+        if first_bytes.startswith(TLS_HANDSHAKE):
+            return member  # the client uses TLS itself
         identity = self._identity()
         context = identity.http2_context if first_bytes == HTTP2_PREFACE else identity.context
         secured = context.wrap_socket(

@@ -35,7 +35,10 @@ def is_full(folder: Path) -> bool:
         disk = os.statvfs(folder)
     except OSError:
         return False
-    return disk.f_bavail * disk.f_frsize < SPARE_BYTES or (disk.f_files > 0 and not disk.f_favail)
+    if disk.f_bavail * disk.f_frsize < SPARE_BYTES:
+        return True
+    has_inode_limit = disk.f_files > 0
+    return has_inode_limit and not disk.f_favail
 
 
 def require_free_space(folder: Path, size: int) -> None:

@@ -71,7 +71,7 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
     own_sandbox = _sandbox_path_on_agent(own, sandbox)
     source = find_member_data(own, own_sandbox, target.name)
     target = own_sandbox / target.relative_to(sandbox)
-    old_sandbox = source.parents[1]
+    old_sandbox = source.parents[1]  # `source` is SANDBOX/FOLDER/NAME
     _wait_until_unused(source, old_sandbox)
     # First note the new location in the old sandbox, in case this task dies.  That is safe, because
     # `find_member_data` looks for the data before it follows the note.
@@ -115,13 +115,13 @@ def find_member_data(own: OwnData, own_sandbox: Path, name: str) -> Path:
     `own_sandbox` is this task's sandbox on the same agent.  Raises NoSuchData, DataInaccessible and
     OSError.
     """
-    old_sandbox, current_root = Path(own.sandbox), _sandboxes_root(own_sandbox)
+    old_sandbox = Path(own.sandbox)
+    current_root = _sandboxes_root(own_sandbox)
     if not old_sandbox.is_absolute():
         # The path is relative to the agent's work directory, which a container with an image may
         # not see.
-        old_sandbox = (
-            (current_root.parent if current_root else own_sandbox) / old_sandbox
-        ).resolve()
+        work_dir = current_root.parent if current_root else own_sandbox
+        old_sandbox = (work_dir / old_sandbox).resolve()
     for sandbox in _follow_moves(old_sandbox, current_root):
         path = sandbox / DATA / name
         data = path if _belongs_to(path, own.member_id) else _find_set_aside(own, sandbox, name)
@@ -140,10 +140,8 @@ def find_member_data(own: OwnData, own_sandbox: Path, name: str) -> Path:
             f"it is in {own.sandbox}, which this container cannot see: if the agent applies a "
             "default image (--default_container_info), set -container-image to that image"
         )
-    for sandbox in (
-        *_follow_moves(old_sandbox, current_root),
-        own_sandbox,
-    ):  # the last may have a volume
+    # Check this task's sandbox too, because it may link to a persistent volume with the data.
+    for sandbox in (*_follow_moves(old_sandbox, current_root), own_sandbox):
         if damage := _wal_error(sandbox / DATA / name):
             raise DataInaccessible(
                 f"{sandbox}/data/{name} exists, but its log is damaged: {damage}"

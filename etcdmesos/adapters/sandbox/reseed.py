@@ -168,7 +168,9 @@ class ContainerDisk:
 
     def _bytes_over_limit(self, size: int, limit: int) -> int:
         """Return by how much `size` more bytes would exceed `limit`, or 0 if it is not enforced."""
-        excess = disk_usage(self._storage_root) + size + MARGIN_BYTES - limit if limit else 0
+        if not limit:
+            return 0
+        excess = disk_usage(self._storage_root) + size + MARGIN_BYTES - limit
         return excess if excess > 0 and self._limit_may_be_enforced() else 0
 
     def _limit_may_be_enforced(self) -> bool:

@@ -78,7 +78,8 @@ def _last_match_since_snapshot(data_directory: Path, pattern: re.Pattern[bytes])
                         snapshot_index, Message(wal.record_at(log, offset).data).number(1)
                     )
                 elif kind == wal.ENTRY and (request := pattern.match(log, offset)):
-                    match_index = max(match_index, varint(request[1], 0)[0])
+                    entry_index, _ = varint(request[1], 0)  # the pattern captures the raft index
+                    match_index = max(match_index, entry_index)
             first_index = int(file.stem.partition("-")[2], 16)  # the name is <sequence>-<index>
         if first_index <= snapshot_index:
             break  # older files end before the snapshot

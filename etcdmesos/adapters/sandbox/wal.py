@@ -28,6 +28,9 @@ FOLDER = "member/wal"
 """The log's path within a data directory."""
 METADATA, ENTRY, STATE, SNAPSHOT = 1, 2, 3, 5
 """Types of records."""
+# Protobuf field numbers of raftpb.HardState and walpb.Snapshot.
+_STATE_TERM, _STATE_COMMIT = 1, 3
+_SNAPSHOT_INDEX, _SNAPSHOT_TERM = 1, 2
 _LENGTH = struct.Struct("<Q")
 _SIZE_BITS = (1 << 56) - 1
 _SECTOR_BYTES = 512
@@ -63,7 +66,6 @@ class Entry(NamedTuple):
 
 def read_log_end(data_directory: Path) -> LogEnd:
     """Return the hard state and last log position of a stopped etcd.  Raises UnreadableLog."""
-    # HardState has the fields term (1) and commit (3).  A snapshot has index (1) and term (2).
     state: Message | None = None
     last_entry: Entry | None = None
     # The candidates for the log's last (term, index).
@@ -78,8 +80,8 @@ def read_log_end(data_directory: Path) -> LogEnd:
             elif record.kind == SNAPSHOT and state is not None:
                 # A snapshot from the leader replaces the log, once a hard state has committed it.
                 snapshot = Message(record.data)
-                if snapshot.number(1) <= state.number(3):
-                    ends.append((snapshot.number(2), snapshot.number(1)))
+                if snapshot.number(_SNAPSHOT_INDEX) <= state.number(_STATE_COMMIT):
+                    ends.append((snapshot.number(_SNAPSHOT_TERM), snapshot.number(_SNAPSHOT_INDEX)))
             if state is not None and last_entry is not None:
                 break
     if state is None:
@@ -87,8 +89,8 @@ def read_log_end(data_directory: Path) -> LogEnd:
     last_term, last_index = max(ends)
     member_id, cluster_id = read_ids(data_directory)
     return LogEnd(
-        term=state.number(1),
-        commit_index=state.number(3),
+        term=state.number(_STATE_TERM),
+        commit_index=state.number(_STATE_COMMIT),
         last_term=last_term,
         last_index=last_index,
         cluster_id=cluster_id,
@@ -173,7 +175,8 @@ def _record_extent(log: Content, offset: int) -> tuple[int, int]:
     (length,) = _LENGTH.unpack_from(log, offset - _LENGTH.size)
     size = length & _SIZE_BITS
     # If the top bit of the length is set, bits 56 to 58 hold the number of padding bytes.
-    return size, offset + size + (length >> 56 & 7 if length >> 63 else 0)
+    padding = (length >> 56) & 0b111 if length >> 63 else 0
+    return size, offset + size + padding
 
 
 def record_at(log: Content, offset: int) -> Record:
@@ -197,7 +200,7 @@ def _first_torn(log: Content, offsets: Sequence[int]) -> int:
     """
     first = len(offsets)
     # Step back over the trailing non-entries, the last batch of entries, and the non-entries before
-    # it.
+    # it.  A record's second byte is its type.
     for is_entry in (False, True, False):
         while first > 1 and (log[offsets[first - 1] + 1] == ENTRY) == is_entry:
             first -= 1
@@ -209,7 +212,9 @@ def _is_torn(log: Content, offset: int, previous_offset: int) -> bool:
     """Return whether the record is invalid and has a sector of only zeros, as etcd tests it."""
     _, end = _record_extent(log, offset)
     sectors = range(offset - offset % _SECTOR_BYTES, end, _SECTOR_BYTES)
-    if all(any(log[max(offset, start) : min(end, start + _SECTOR_BYTES)]) for start in sectors):
+    parts = (log[max(offset, start) : min(end, start + _SECTOR_BYTES)] for start in sectors)
+    has_zeroed_sector = not all(any(part) for part in parts)
+    if not has_zeroed_sector:
         return False
     try:
         record = record_at(log, offset)

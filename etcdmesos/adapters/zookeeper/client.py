@@ -177,11 +177,8 @@ class ZooKeeperUrl:
 
     def same_session(self, other: ZooKeeperUrl) -> bool:
         """Return whether both URLs have the same servers and login, so they can share a session."""
-        return (set(self.hosts), self.user, self.password) == (
-            set(other.hosts),
-            other.user,
-            other.password,
-        )
+        same_servers = set(self.hosts) == set(other.hosts)
+        return same_servers and self.user == other.user and self.password == other.password
 
     def __str__(self) -> str:
         login = f"{self.user}:***@" if self.user else ""

@@ -46,9 +46,8 @@ class Daemon:
         self.environment = {"PATH": DEFAULT_PATH, "LD_LIBRARY_PATH": str(library)}
         self.process: subprocess.Popen[bytes] | None = None
         self._reserving_socket: socket.socket | None = None
-        self._command = [
-            *(sys.executable, "-IS", str(program), str(library / "libmesos.so"), self.role)
-        ]
+        libmesos = str(library / "libmesos.so")
+        self._command = [sys.executable, "-IS", str(program), libmesos, self.role]
 
     def start(self) -> None:
         """Start the process, and wait until it is healthy.  Raises OSError."""

@@ -59,7 +59,8 @@ class Files:
 
     def resolve(self, path: str) -> Path:
         """Return the real path for a request.  Raises FilesError unless it is in a sandbox."""
-        for virtual, real in sorted(self.attached().items(), key=lambda pair: -len(pair[0])):
+        longest_first = sorted(self.attached().items(), key=lambda pair: -len(pair[0]))
+        for virtual, real in longest_first:
             if path == virtual or path.startswith(virtual + "/"):
                 sandbox = Path(real).resolve()
                 normalized = Path(os.path.normpath(real + path[len(virtual) :]))

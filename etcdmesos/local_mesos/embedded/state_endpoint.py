@@ -334,10 +334,9 @@ _SUMMARY_FIELDS = (
 def _framework_summary(records: MasterRecords, framework: Framework) -> Json:
     details = framework_json(records, framework)
     result = {name: details[name] for name in _SUMMARY_FIELDS}
-    agents_and_tasks = [(agent, task) for agent, task in records.tasks_of(framework.id)]
-    states = [task.state for _, task in agents_and_tasks] + [
-        task.state for task in framework.completed
-    ]
+    agents_and_tasks = list(records.tasks_of(framework.id))
+    states = [task.state for _, task in agents_and_tasks]
+    states += [task.state for task in framework.completed]
     result.update({name: states.count(name) for name in _COUNTED_STATES})
     result["slave_ids"] = sorted({agent.id for agent, _ in agents_and_tasks})
     return result

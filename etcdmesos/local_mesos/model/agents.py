@@ -194,7 +194,8 @@ class Agents:
     def _remove_unreported_task(self, agent: AgentRecord, key: Key) -> None:
         """Remove a task that the agent never received or forgot.  Report it gone if it was live."""
         task = agent.tasks.pop(key)
-        framework = self._records.frameworks.get(key[0])
+        framework_id, _ = key
+        framework = self._records.frameworks.get(framework_id)
         if framework is not None and not task.terminal:
             text = "Task is unknown to the agent"
             self._update_task(framework, task, "TASK_GONE", text, "REASON_RECONCILIATION", agent.id)
@@ -249,7 +250,7 @@ class Agents:
         ]
         for framework in uncheckpointed:
             text, reason = f"Agent {agent.hostname} disconnected", "REASON_AGENT_DISCONNECTED"
-            for key in [key for key in agent.tasks if key[0] == framework.id]:
+            for key in tasks.keys_of_framework(agent.tasks, framework.id):
                 task = agent.tasks.pop(key)
                 if not task.terminal:
                     extra_fields = {"executor_id": task.executor_id or None}
@@ -257,7 +258,7 @@ class Agents:
                         framework, task, "TASK_LOST", text, reason, agent.id, **extra_fields
                     )
                     framework.add_completed_task(task)
-            for key in [key for key in agent.executors if key[0] == framework.id]:
+            for key in tasks.keys_of_framework(agent.executors, framework.id):
                 del agent.executors[key]
             agent.cached_available = None
 

@@ -71,9 +71,10 @@ class Frameworks:
         }
         framework.send("SUBSCRIBED", subscribed)
         self._send_heartbeats(framework, stream)
-        for agent in self._records.agents.values() if resubscribes else ():
-            # This makes the agent resend unacknowledged updates to the new scheduler.
-            agent.stream.send(UpdateFramework(framework.info))
+        if resubscribes:
+            # This makes the agents resend unacknowledged updates to the new scheduler.
+            for agent in self._records.agents.values():
+                agent.stream.send(UpdateFramework(framework.info))
         self._allocator.request_allocation()
         if stream.closed:
             # The scheduler closed the connection while its call was in transit.
@@ -172,12 +173,12 @@ class Frameworks:
         self._remove_offers(framework)
         for agent in records.agents.values():
             agent.stream.send(ShutdownFramework(framework.id))
-            for key in [key for key in agent.tasks if key[0] == framework.id]:
+            for key in tasks.keys_of_framework(agent.tasks, framework.id):
                 task = agent.tasks.pop(key)
                 if not task.terminal:
                     task.state = "TASK_KILLED"
                 framework.add_completed_task(task)
-            for key in [key for key in agent.executors if key[0] == framework.id]:
+            for key in tasks.keys_of_framework(agent.executors, framework.id):
                 del agent.executors[key]
             agent.cached_available = None
         framework.unregistered_time = self._daemon.clock.now

@@ -11,7 +11,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.local_mesos.model.process import Daemon, Json, JsonView
 from etcdmesos.local_mesos.model.resources import Resources
-from etcdmesos.local_mesos.model.tasks import Key, Task
+from etcdmesos.local_mesos.model.tasks import Key, Task, keys_of_framework
 
 # From the agent
 
@@ -212,7 +212,7 @@ class StatusUpdateManager:
 
     def drop_framework(self, framework_id: str) -> None:
         """Discard the updates of a removed framework, which will never acknowledge them."""
-        for key in [key for key in self._streams if key[0] == framework_id]:
+        for key in keys_of_framework(self._streams, framework_id):
             del self._streams[key]
 
     def resume(self) -> None:

@@ -215,9 +215,10 @@ class Allocator:
         """Handle REVIVE: resume offers and clear filters in the named roles, or in all roles."""
         roles = set(revive.get("roles", ())) or set(framework.roles)
         framework.suppressed -= roles
-        # A filter's key is (agent ID, role).
         framework.filters = {
-            key: filters for key, filters in framework.filters.items() if key[1] not in roles
+            (agent_id, role): filters
+            for (agent_id, role), filters in framework.filters.items()
+            if role not in roles
         }
         self.request_allocation()
 

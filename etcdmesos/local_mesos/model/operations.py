@@ -277,11 +277,9 @@ class AcceptHandler:
         agent.stream.send(
             RunTask(framework.info, info, executor_info or _command_executor_info(task), role)
         )
-        consumed = (
-            task.amount
-            if existing
-            else task.amount + resources.parse(executor_info.get("resources", ()))
-        )
+        consumed = task.amount
+        if not existing:  # a new executor takes its resources from the offer too
+            consumed = consumed + resources.parse(executor_info.get("resources", ()))
         return remaining - consumed
 
 

@@ -60,11 +60,9 @@ def name_of(kind: str) -> str:
 
 def role_of(kind: str) -> str:
     """Return the role for which the resource with the key `kind` is reserved, or "*"."""
-    return (
-        str(kind.tags.get("role", UNRESERVED_ROLE))
-        if isinstance(kind, TaggedKind)
-        else UNRESERVED_ROLE
-    )
+    if not isinstance(kind, TaggedKind):
+        return UNRESERVED_ROLE
+    return str(kind.tags.get("role", UNRESERVED_ROLE))
 
 
 def volume_of(kind: str) -> str:
@@ -75,25 +73,28 @@ def volume_of(kind: str) -> str:
 
 
 def _merge_ranges(ranges: Iterable[Range]) -> tuple[Range, ...]:
+    """Sort inclusive (begin, end) ranges, and join those that overlap or touch."""
     merged: list[Range] = []
     for begin, end in sorted(ranges):
         if merged and begin <= merged[-1][1] + 1:
-            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+            last_begin, last_end = merged[-1]
+            merged[-1] = (last_begin, max(end, last_end))
         else:
             merged.append((begin, end))
     return tuple(merged)
 
 
 def _subtract_range(ranges: tuple[Range, ...], removed: Range) -> tuple[Range, ...]:
+    removed_begin, removed_end = removed
     remaining: list[Range] = []
     for begin, end in ranges:
-        if removed[1] < begin or removed[0] > end:
+        if removed_end < begin or removed_begin > end:
             remaining.append((begin, end))
             continue
-        if begin < removed[0]:
-            remaining.append((begin, removed[0] - 1))
-        if end > removed[1]:
-            remaining.append((removed[1] + 1, end))
+        if begin < removed_begin:
+            remaining.append((begin, removed_begin - 1))
+        if end > removed_end:
+            remaining.append((removed_end + 1, end))
     return tuple(remaining)
 
 
@@ -372,7 +373,7 @@ def _resource_error(item: JsonView) -> str | None:
         pairs = sorted(_parse_ranges(item))
         if any(begin > end for begin, end in pairs):
             return "Invalid ranges resource: begin > end"
-        if any(lower[1] >= upper[0] for lower, upper in pairwise(pairs)):
+        if any(end >= next_begin for (_, end), (next_begin, _) in pairwise(pairs)):
             return "Invalid ranges resource: overlapping ranges"
     return None
 

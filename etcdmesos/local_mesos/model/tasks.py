@@ -6,7 +6,7 @@ only data and pure conversions.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
@@ -35,6 +35,11 @@ _PARTITION_AWARE_STATES = frozenset(
 
 Key = tuple[str, str]
 """A framework ID, and the ID of a task or an executor."""
+
+
+def keys_of_framework(keys: Iterable[Key], framework_id: str) -> list[Key]:
+    """Return those (framework ID, task or executor ID) pairs that belong to this framework."""
+    return [(owner, item_id) for owner, item_id in keys if owner == framework_id]
 
 
 def is_terminal(state: str) -> bool:
