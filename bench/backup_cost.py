@@ -61,6 +61,7 @@ def measure(etcd: Path, minutes: float) -> tuple[list[str], list[str]]:
 
 
 def count_by_kind(requests: Sequence[str]) -> Counter[str]:
+    """Count "METHOD path" lines by method.  A listing is a GET, but counts as LIST."""
     return Counter("LIST" if "list-type=" in line else line.split()[0] for line in requests)
 
 

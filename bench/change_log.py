@@ -138,7 +138,9 @@ def measure_writes(etcd: Path, seconds: float, runs: int) -> None:
         # Alternate the order, because a machine's speed drifts.
         order = (True, False) if run % 2 else (False, True)
         results = {with_log: throughput(etcd, seconds, with_log=with_log) for with_log in order}
-        rows.append((results[True][1], results[False][1], results[True][0], results[False][0]))
+        rate_with_log, cores_with_log = results[True]
+        rate_without, cores_without = results[False]
+        rows.append((cores_with_log, cores_without, rate_with_log, rate_without))
     title = f"Cores that the scheduler used, and writes per second, {stand.version(etcd)}"
     stand.print_table(title, ("cores, log", "cores, none", "with log", "without"), rows, "")
 

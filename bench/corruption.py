@@ -55,7 +55,8 @@ def fill(member: BareMember, mebibytes: int) -> None:
         put = client.transactions.put
         number = 0
         while client.status().db_size < mebibytes * 2**20:
-            keys = range(number, number := number + VALUES_PER_MEBIBYTE)
+            keys = range(number, number + VALUES_PER_MEBIBYTE)
+            number += VALUES_PER_MEBIBYTE
             client.transaction([], [put(f"key-{n}", os.urandom(VALUE_BYTES)) for n in keys], [])
 
 
@@ -162,14 +163,18 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
         time.sleep(seconds / 10)  # the clients start
         began = time.monotonic()
         time.sleep(seconds / 2)
-        compared_at, cpu = time.monotonic(), members_cpu(members)
+        compared_at = time.monotonic()
+        cpu = members_cpu(members)
         compare_hashes(members)
-        comparison, hash_cpu = (compared_at, time.monotonic()), members_cpu(members) - cpu
+        comparison = (compared_at, time.monotonic())
+        hash_cpu = members_cpu(members) - cpu
         time.sleep(seconds / 4)
-        drilled_at, cpu = time.monotonic(), own_cpu()
+        drilled_at = time.monotonic()
+        cpu = own_cpu()
         tools = Tools(etcd=etcd, restorer=tool, folder=folder)
         drill_result = rehearse(repository, manifest, tools, threading.Event(), TIMEOUT_SECONDS)
-        drill, drill_cpu = (drilled_at, time.monotonic()), own_cpu() - cpu
+        drill = (drilled_at, time.monotonic())
+        drill_cpu = own_cpu() - cpu
         assert drill_result.hash_compared
         time.sleep(max(0.0, compared_at + seconds - time.monotonic()))
         quiet_at = time.monotonic()

@@ -83,6 +83,7 @@ def _healthy_without(admin_port: int, hosts: set[str]) -> bool:
 
 
 def _switch_off(control: str, host: str) -> None:
+    """Kill the agent on `host` and its processes, through the local Mesos' `control` URL."""
     address = control.removeprefix("http://")
     with closing(http.client.HTTPConnection(address, timeout=stand.LIMIT)) as connection:
         connection.request("POST", "/control/agent/gone", json.dumps({"agent": host}))

@@ -133,6 +133,7 @@ def segment_names(backup: Manifest) -> Iterator[str]:
 def segment_content(cluster_id: str, file: str) -> bytes:
     """Return a change log file with one put, at the revision in its file name."""
     extent = Extent.from_file_name(file)
+    # The fields of KeyValue: key, create_revision, mod_revision, version.
     put = Change(False, encoded({1: b"old", 2: extent.last, 3: extent.last, 4: 1}))
     revisions = [Revision(extent.last, extent.until, (put,))]
     return changes.encode(Segment(cluster_id=cluster_id, extent=extent, revisions=revisions))

@@ -117,6 +117,7 @@ def _process_start_time(argument: str) -> float:
     for entry in Path("/proc").iterdir():
         try:
             if entry.name.isdigit() and argument in (entry / "cmdline").read_text().split("\0"):
+                # After the command's name, index 19 is starttime, in clock ticks since boot.
                 ticks = int((entry / "stat").read_text().rpartition(")")[2].split()[19])
                 return booted + ticks / os.sysconf("SC_CLK_TCK")
         except OSError:

@@ -308,7 +308,8 @@ def ctl(admin_port: int, folder: Path, *arguments: str) -> subprocess.CompletedP
 def cpu_of_scheduler(admin_port: int) -> float:
     """Return the CPU seconds that the scheduler with this admin port has used."""
     fields = Path(f"/proc/{scheduler_pid(admin_port)}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    utime, stime = fields[11:13]
+    return (int(utime) + int(stime)) / os.sysconf("SC_CLK_TCK")
 
 
 def scheduler_pid(admin_port: int) -> int:

@@ -54,6 +54,7 @@ def _measure_read(method: str, port: int) -> tuple[float, float]:
 
 
 def _task(number: int) -> dict[str, object]:
+    """Return a typical running task, as a Mesos master's /state lists it."""
     status = {
         "state": "TASK_RUNNING",
         "timestamp": 1795332052.490669,

@@ -48,11 +48,11 @@ def _measure(etcd: Path, size: int, first_port: int) -> tuple[float, ...]:
         for path, content in zip(files, (ca.certificate, ca.key), strict=True):
             path.write_bytes(content)
         flags = (f"-ca-cert-file={files[0]}", f"-ca-key-file={files[1]}")
-        secure, plain = (
+        (tls_wall, tls_cpu), (plain_wall, plain_cpu) = (
             _time_executor_starts(etcd, size, folder / kind, first_port, *extra_flags)
             for kind, extra_flags in (("tls", flags), ("plain", ()))
         )
-        return secure[0], plain[0], secure[1], plain[1]
+        return tls_wall, plain_wall, tls_cpu, plain_cpu
 
 
 def _time_executor_starts(
@@ -81,6 +81,7 @@ def _time_executor_starts(
 def _parse_sample(sample: str) -> tuple[float, float]:
     """Return the executor's age and CPU time, in seconds, from a file that `ETCD_WRAPPER` wrote."""
     uptime, process, *threads = sample.splitlines()
+    # After the command's name, index 19 of /proc/PID/stat is starttime, in ticks since boot.
     began = int(process.rpartition(")")[2].split()[19]) / os.sysconf("SC_CLK_TCK")
     cpu_seconds = sum(int(thread.split()[0]) for thread in threads) / 1e9
     return float(uptime.split()[0]) - began, cpu_seconds

@@ -66,6 +66,7 @@ def compile_protos() -> bytes:
 
 
 def stored_descriptors(source: str) -> bytes:
+    """Return the descriptors packed into the generated module's `source`, or b"" if it has none."""
     match = re.search(r'_PACKED = """(.*?)"""', source, re.DOTALL)
     return zlib.decompress(base64.b64decode(match[1])) if match else b""
 

@@ -132,6 +132,8 @@ def fetch_mesos(target: Path, scratch: Path) -> None:
 
 # --- ELF: names as in <elf.h>
 
+SH_TYPE, SH_OFFSET, SH_SIZE, SH_LINK = 1, 4, 5, 6
+"""The positions of these fields in a section header."""
 SHT_GNU_VERNEED = 0x6FFFFFFE
 SHT_GNU_VERSYM = 0x6FFFFFFF
 VER_FLG_WEAK = 2
@@ -148,18 +150,17 @@ def make_loadable(library: Path) -> None:
         for old, new in RENAMED.items():
             offset = image.find(old + b"\0")
             image[offset : offset + len(new) + 1] = new + b"\0"
-        (first_section,) = struct.unpack_from("<Q", image, 0x28)
-        size, count = struct.unpack_from("<HH", image, 0x3A)
+        (first_section,) = struct.unpack_from("<Q", image, 0x28)  # e_shoff
+        size, count = struct.unpack_from("<HH", image, 0x3A)  # e_shentsize, e_shnum
         sections = [
             struct.unpack_from("<IIQQQQIIQQ", image, first_section + number * size)
             for number in range(count)
         ]
-        # A section header has the type at [1], the offset at [4], the size at [5], and the index of
-        # its string table at [6].
-        verneed = next(section for section in sections if section[1] == SHT_GNU_VERNEED)
-        versym = next(section for section in sections if section[1] == SHT_GNU_VERSYM)
-        weakened = weaken_version_requirements(image, verneed[4], strings=sections[verneed[6]][4])
-        for offset in range(versym[4], versym[4] + versym[5], 2):
+        verneed = next(section for section in sections if section[SH_TYPE] == SHT_GNU_VERNEED)
+        versym = next(section for section in sections if section[SH_TYPE] == SHT_GNU_VERSYM)
+        string_table = sections[verneed[SH_LINK]]
+        weakened = weaken_version_requirements(image, verneed[SH_OFFSET], string_table[SH_OFFSET])
+        for offset in range(versym[SH_OFFSET], versym[SH_OFFSET] + versym[SH_SIZE], 2):
             if struct.unpack_from("<H", image, offset)[0] in weakened:
                 struct.pack_into("<H", image, offset, VER_NDX_GLOBAL)
 

@@ -277,8 +277,8 @@ PT_INTERP = 3
 
 def elf_segments(image: bytes) -> Iterator[tuple[int, int, int]]:
     """Yield the type, offset and file size of each segment of an ELF file."""
-    (first,) = struct.unpack_from("<Q", image, 0x20)
-    size, count = struct.unpack_from("<HH", image, 0x36)
+    (first,) = struct.unpack_from("<Q", image, 0x20)  # e_phoff
+    size, count = struct.unpack_from("<HH", image, 0x36)  # e_phentsize, e_phnum
     for header in range(first, first + size * count, size):
         kind, _, offset, _, _, length = struct.unpack_from("<IIQQQQ", image, header)
         yield kind, offset, length

@@ -33,8 +33,10 @@ class AddressesChanged(Fault):
         """Reboot some members' machines with new addresses and, half the time, new agent IDs."""
         machines = hosts_with_executors(world)
         # `pick` is random.  Its lowest bit decides on new IDs, the rest how many machines to skip.
-        for machine in machines[self.pick // 2 % len(machines) :]:
+        new_id = self.pick % 2 == 1
+        spared_count = self.pick // 2 % len(machines)
+        for machine in machines[spared_count:]:
             world.mesos.power_off(machine)
             world.mesos.change_address(machine)
-            power_on = partial(world.mesos.power_on, machine, new_id=self.pick % 2 == 1)
+            power_on = partial(world.mesos.power_on, machine, new_id=new_id)
             world.undo_after(self.seconds, power_on)

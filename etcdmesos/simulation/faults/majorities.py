@@ -331,7 +331,8 @@ def choose_majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
     quorum = len(items) // 2 + 1
     # Dividing the random `pick` gives independent choices of the count and the first item.
     count = quorum if pick // 7 % 2 else max(quorum, len(items) - leave)
-    return [items[(pick // 14 + number) % len(items)] for number in range(count)]
+    first = pick // 14
+    return [items[(first + number) % len(items)] for number in range(count)]
 
 
 def hosts_with_executors(world: World) -> list[str]:
@@ -348,6 +349,6 @@ def long_outage_seconds(world: World, pick: int, seconds: float) -> float:
     For three in four values of the random `pick`, it also leaves time for a reseed.
     """
     past_agent_timeout = 5 * world.options.ping_timeout + seconds
-    return past_agent_timeout + (
-        world.initial_settings.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0
-    )
+    allows_reseed = pick // 5 % 4 != 0
+    reseed_seconds = world.initial_settings.reseed_timeout + 30.0 if allows_reseed else 0.0
+    return past_agent_timeout + reseed_seconds

@@ -69,7 +69,8 @@ class OutageWhileSeeding(Fault):
 
 def _start_outage(world: World, pick: int, seconds: float) -> None:
     """Take down the Mesos master (even `pick`) or ZooKeeper (odd `pick`) for minutes."""
-    fault = (MasterAway, StoreAway)[pick % 2](pick=pick // 2, seconds=OUTAGE_SECONDS + seconds)
+    fault_class = StoreAway if pick % 2 else MasterAway
+    fault = fault_class(pick=pick // 2, seconds=OUTAGE_SECONDS + seconds)
     if not world.healed and fault.available(world):
         fault.inject(world)
 

@@ -303,7 +303,7 @@ class BackupRots(Fault):
     def inject(self, world: World) -> None:
         """Damage or delete the newest intact backup, or one time in four the newest two."""
         assert world.storage is not None
-        count = 1 + (self.pick % 4 == 0)
+        count = 2 if self.pick % 4 == 0 else 1
         for manifest in world.operator.restorable()[-count:]:
             world.storage.damage_snapshot(manifest.name, gone=self.pick % 3 == 0)
             world.say(BACKUP_ENDPOINT, f"{manifest.name} is damaged")

@@ -49,6 +49,7 @@ class DeclaredDeadReturn(Fault):
 
     def inject(self, world: World) -> None:
         """Power members off, have the operator declare them dead, then power them on again."""
+        # Mesos marks an agent unreachable after five missed pings.  The rest is a margin.
         detection_seconds = 6 * world.options.ping_timeout + 15.0
         for number, host in enumerate(_victims(world, self.pick), 1):
             world.mesos.power_off(host)

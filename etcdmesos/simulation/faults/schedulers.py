@@ -122,7 +122,8 @@ class SchedulerCrashesAtSave(Fault):
         """Crash the scheduler just before or during a random one of its next four saves."""
         # One time in three, crash before the save (None).  Otherwise crash 0 to 7 ms into it.
         seconds_into_save = None if self.pick % 3 == 0 else self.pick // 12 % 8 / 1000
-        world.scheduler.crash_at_save(1 + self.pick // 3 % 4, seconds_into_save)
+        save_number = 1 + self.pick // 3 % 4
+        world.scheduler.crash_at_save(save_number, seconds_into_save)
 
 
 @frozen(kw_only=True)
@@ -207,7 +208,7 @@ class SchedulerCutFromZooKeeper(Fault):
 
     def inject(self, world: World) -> None:
         """Cut the scheduler off from ZooKeeper; one time in four, in one direction only."""
-        _cut_scheduler_from(world, ZOOKEEPER, self.pick % 4 == 0, self.seconds)
+        _cut_scheduler_from(world, ZOOKEEPER, one_way=self.pick % 4 == 0, seconds=self.seconds)
 
 
 @frozen(kw_only=True)
@@ -219,7 +220,7 @@ class SchedulerCutFromMaster(Fault):
 
     def inject(self, world: World) -> None:
         """Cut the scheduler off from the master; one time in four, in one direction only."""
-        _cut_scheduler_from(world, MASTER, self.pick % 4 == 0, self.seconds)
+        _cut_scheduler_from(world, MASTER, one_way=self.pick % 4 == 0, seconds=self.seconds)
 
 
 @frozen(kw_only=True)

@@ -74,10 +74,10 @@ def member_limit(record: Record, before: Record | None = None) -> int:
     as the previous record, `before`: during a shrink, or when an abandoned restore puts the lost
     members back.
     """
-    joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
-    replacing = joining or any(member.leaving for member in record.members)
+    external_joins = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
+    replacing = external_joins or any(member.leaving for member in record.members)
     previous_members = (before.members or before.lost_members) if before is not None else ()
-    return max(record.target_size + replacing, len(previous_members))
+    return max(record.target_size + int(replacing), len(previous_members))
 
 
 @define
@@ -402,9 +402,9 @@ def _note_data_moved(ledger: Ledger, fact: f.DataMoved) -> None:
         member = fact.target.rpartition("/")[2]
         ledger.directory_of[member] = target
         ledger.member_of[target] = member
-    ledger.set_aside_data.pop(f"{fact.host}:{fact.source}", None)
+    ledger.set_aside_data.pop(source, None)
     if "/aside/" in fact.target:
-        ledger.set_aside_data[f"{fact.host}:{fact.target}"] = fact.content
+        ledger.set_aside_data[target] = fact.content
 
 
 def _note_backup_completed(ledger: Ledger, fact: f.BackupCompleted) -> None:

@@ -57,7 +57,7 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
     the time that the restore states.  The stated time may be earlier than requested only for writes
     that no watch had delivered.  It cannot account for a watched member that lags.
     """
-    if wrong := sorted(fact.keys ^ fact.committed) if fact.committed else []:
+    if fact.committed and (wrong := sorted(fact.keys ^ fact.committed)):
         keys = format_keys(wrong)
         yield f"the snapshot of revision {fact.revision} differs from the cluster in {keys}"
     if fact.asked_revision not in (0, fact.revision):
@@ -75,11 +75,8 @@ def moments_are_exact(ledger: Ledger, fact: SnapshotBuilt) -> Iterator[str]:
         if write.key in fact.keys:
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
-        if (
-            stated is not None
-            and write.at < stated - MAX_DELIVERY_SECONDS
-            and write.key not in fact.late
-        ):
+        well_before_stated = stated is not None and write.at < stated - MAX_DELIVERY_SECONDS
+        if well_before_stated and write.key not in fact.late:
             yield f"the snapshot's stated time is {stated:.3f}, but it {lacks}"
         if fact.delivered_at.get(write.key, requested) < requested - ROUNDING_SECONDS:
             yield f"the restore to {requested:.3f} {lacks}, which the scheduler had by then"

@@ -66,11 +66,8 @@ def _overlooked_voters(ledger: Ledger, process: int, cluster: str) -> str:
     Voters that were still intact when it compared them during the alarm are left out.
     """
     damage = ledger.damage
-    return ", ".join(
-        sorted(
-            damage.damaged_voters(cluster) & damage.at_comparison.get(process, damage.ever_damaged)
-        )
-    )
+    damaged_at_comparison = damage.at_comparison.get(process, damage.ever_damaged)
+    return ", ".join(sorted(damage.damaged_voters(cluster) & damaged_at_comparison))
 
 
 @oracle(Invariant.CORRUPTION, Stored)
@@ -86,11 +83,9 @@ def disagreements_are_not_outvoted(ledger: Ledger, fact: Stored) -> Iterator[str
         return
     hashes = ledger.damage.hashes.get(fact.process, {})
     values = {data_hash.value for name, data_hash in hashes.items() if record.member(name)}
-    if (
-        record.change is None
-        and len(values) > 1
-        and ledger.damage.damaged_voters(record.cluster_id)
-    ):
+    addition_begins = record.change is None
+    hashes_differ = len(values) > 1
+    if addition_begins and hashes_differ and ledger.damage.damaged_voters(record.cluster_id):
         yield f"{change.member} is being added while the voters' data differs"
 
 

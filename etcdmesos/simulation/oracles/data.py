@@ -98,10 +98,12 @@ def _consent_covers(
         # The write's cluster started only after the request.
         return False
     if request.request == "restore -over-living":
+        # A rollback must keep the write in its undo backup, unless a fault prevented that.
         return write.key in began.census.undo or write.key in began.census.uncopyable
     if request.request != "reseed":
         return request.request == "uninstall" or began.from_backup
     if request.member:
+        # A reseed from a named member gives up the data of all others.
         return copy.member != request.member
     # A plain reseed gives up only unreachable data, and an unfinished reseed's writes.
     return copy.away > 0 or _seed_abandoned(ledger, consent, write)
@@ -111,7 +113,8 @@ def _seed_abandoned(ledger: Ledger, consent: Consent, write: WriteAcknowledged) 
     """Return whether `write` went to a new cluster that was never announced to clients, and that
     the operator gave up by requesting another reseed."""
     position = ledger.data.position(write.cluster)
-    return consent.fact.request == "reseed" and consent.announced < position < consent.cluster_count
+    unannounced_at_request = consent.announced < position < consent.cluster_count
+    return consent.fact.request == "reseed" and unannounced_at_request
 
 
 def _check_destroyed_copy(ledger: Ledger, fact: CopyDestroyed) -> Iterator[str]:
@@ -212,9 +215,9 @@ def intact_majorities_are_kept(ledger: Ledger, fact: ClusterBegan) -> Iterator[s
     """
     # A request for a restore excuses only a cluster that was made from a backup.
     requests = (consent.fact.request for consent in ledger.data.accepted)
-    if ledger.data.announced is None or any(
-        fact.from_backup or "restore" not in request for request in requests
-    ):
+    if ledger.data.announced is None:
+        return  # there is no earlier cluster to replace
+    if any(fact.from_backup or "restore" not in request for request in requests):
         return
     if hosts := ", ".join(fact.census.majority):
         yield f"cluster {fact.cluster} started while a majority's data was intact on {hosts}"

@@ -189,12 +189,10 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
     if isinstance(event, e.TaskUpdated) and event.status.dead:
         owner = before.record.member_of_task(event.status.task_id)
         if owner is not None:
-            knowledge.current_probes.pop(
-                owner.name, None
-            )  # the probe says nothing about a later task
-        if lacks_quorum_without(
-            before.record, _stopped_members(before.record, knowledge.proven_dead)
-        ):
+            # The probe says nothing about a later task.
+            knowledge.current_probes.pop(owner.name, None)
+        dead = _stopped_members(before.record, knowledge.proven_dead)
+        if lacks_quorum_without(before.record, dead):
             knowledge.progress_at = None  # that commit is from before the quorum was lost
     elif isinstance(event, e.ExecutorSaid):
         stopped = _stopped_members(
@@ -237,9 +235,9 @@ def _on_member_probed(
 ) -> None:
     """Note a member's response to a probe, and any sign of a quorum in it."""
     _track_stall(knowledge, event.member, event.health)
-    knowledge.last_probes[event.member] = knowledge.current_probes[event.member] = ProbeResponse(
-        knowledge.now, event.health
-    )
+    response = ProbeResponse(knowledge.now, event.health)
+    knowledge.last_probes[event.member] = response
+    knowledge.current_probes[event.member] = response
     knowledge.denying_access.discard(event.member)
     member = before.record.member(event.member)
     if event.health.serving_voter and member and member.step.value != "removing":
@@ -405,6 +403,7 @@ def _on_member_list(knowledge: SchedulerKnowledge, event: e.MembersListed) -> No
 def _on_command_finished(
     knowledge: SchedulerKnowledge, event: CommandDone | CommandFailed | CommandUnknown
 ) -> None:
+    """Note that a membership change is no longer in progress, whatever its outcome."""
     if isinstance(event.command, MEMBERSHIP_COMMANDS):
         knowledge.pending_change = None
 

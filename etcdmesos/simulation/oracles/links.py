@@ -138,7 +138,7 @@ def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
     now = fact.before.unix_time(fact.now)
     pause = record.pause
     if pause is None or fact.step.model.record.pause is None or 0 < pause.until <= now:
-        return
+        return  # not paused, resumed in this step, or the pause has expired
     joining = any(member.step is not Step.VOTER or member.renewal for member in record.members)
     if joining or record.change or record.reseed or record.restore or record.uninstalling:
         return
@@ -179,9 +179,8 @@ def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str
     only_kills_strays = before.attempted_generation > 0 and all(
         isinstance(command, Kill) for command in changes
     )
-    if knowledge.master_state is None and not (
-        before.members or before.served or only_kills_strays
-    ):
+    cluster_exists = before.members or before.served
+    if knowledge.master_state is None and not (cluster_exists or only_kills_strays):
         yield f"{kind} is sent before the master's state was read"
     launched = {t.id for command in changes if isinstance(command, Launch) for t in command.tasks}
     recorded = {task.id for member in model.record.members for task in member.tasks}

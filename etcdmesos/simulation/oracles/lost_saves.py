@@ -146,9 +146,9 @@ def _follow_framework(ledger: Ledger, record: Record) -> None:
         restores = ledger.restores
         ledger.other_frameworks[ledger.framework_id] = _framework_fields(ledger)
         saved_fields = ledger.other_frameworks.pop(record.framework_id, None)
-        for name, value in (
-            saved_fields or _framework_fields(type(ledger)(ledger.settings))
-        ).items():
+        # A new framework starts with the fields of an empty ledger.
+        fields = saved_fields or _framework_fields(type(ledger)(ledger.settings))
+        for name, value in fields.items():
             setattr(ledger, name, value)
         ledger.restores.inherit(restores)
     ledger.framework_id = record.framework_id

@@ -143,9 +143,8 @@ def members_leave_the_list_first(ledger: Ledger, fact: Stored) -> Iterator[str]:
         at_address = knowledge.member_list.by_peer_url(member.peer_url)
         # An outdated record can have a removed member whose address a later member has taken.
         address_reused = at_address is not None and at_address.name in ledger.forgotten_names
-        if knowledge.member_list.by_id(member.id) or (
-            at_address is not None and not address_reused
-        ):
+        listed_by_address = at_address is not None and not address_reused
+        if knowledge.member_list.by_id(member.id) or listed_by_address:
             yield f"{member.name} leaves the record while etcd lists it"
 
 
@@ -185,7 +184,8 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
         task_id for task_id in recorded if task_id in ledger.launched and task_id not in dead
     } | pending
     limit = member_limit(record, record)
-    if len({task_id.rpartition("-")[0] for task_id in may_run}) > limit:
+    member_names = {task_id.rpartition("-")[0] for task_id in may_run}
+    if len(member_names) > limit:
         yield f"{len(may_run)} tasks may run: {', '.join(sorted(may_run))}"
     agents = [ledger.agent_of[task_id] for task_id in may_run - pending]
     agents += [task.agent_id for task in fact.command.tasks]
@@ -508,7 +508,8 @@ def it_says_why(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     if not sentence or "\n" in sentence:
         yield f"why() says {sentence!r}"
     json.dumps(report.stats(fact.step.model, fact.now))
-    if not report.health(fact.step.model, fact.now)[1]:
+    _, health_message = report.health(fact.step.model, fact.now)
+    if not health_message:
         yield "/healthz returns an empty message"
 
 
@@ -534,5 +535,6 @@ def _count_agreeing_members(
 
 
 def _committed_recently(knowledge: SchedulerKnowledge, ledger: Ledger, now: float) -> bool:
+    """Return whether the scheduler saw a test proposal commit in the last few probe intervals."""
     max_age = FRESH_INTERVALS * ledger.settings.probe_interval + 1e-6
     return knowledge.progress_at is not None and now - knowledge.progress_at <= max_age

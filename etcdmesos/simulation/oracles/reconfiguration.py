@@ -80,9 +80,8 @@ def the_unstarted_come_first(ledger: Ledger, fact: Stored) -> Iterator[str]:
         if not listed.name and listed.id not in responding_ids
     ]
     if change.kind is ChangeKind.PROMOTE:
-        unstarted = [
-            listed for listed in unstarted if listed.id != change.id
-        ]  # see `learners_have_caught_up`
+        # `learners_have_caught_up` checks the learner itself.
+        unstarted = [listed for listed in unstarted if listed.id != change.id]
     if change.kind is ChangeKind.REMOVE:
         entry = knowledge.member_list.by_id(change.id)
         if entry is None or not entry.name or entry.learner:

@@ -49,9 +49,8 @@ def the_connected_reseed(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     knowledge = ledger.knowledge_of(fact.process)
     if reseed is None or fact.step.save is None or not fact.before.store.loaded:
         return
-    if _reseed_advances(fact.before.record.reseed, reseed) and not (
-        knowledge.subscribed and knowledge.is_active
-    ):
+    connected = knowledge.subscribed and knowledge.is_active
+    if _reseed_advances(fact.before.record.reseed, reseed) and not connected:
         yield f"a reseed is {reseed.stage.value} while the scheduler is not connected"
 
 
@@ -74,40 +73,51 @@ def reseeds_only_when_quorum_is_gone(ledger: Ledger, fact: Stored) -> Iterator[s
     for name in _members_reporting_leader(knowledge, ledger, record):
         yield f"a reseed is {reseed.stage.value}, but {name} recently reported a leader"
     quorum_impossible = lacks_quorum_without(record, dead)
-    for name in sorted(knowledge.denying_access - dead) if not quorum_impossible else ():
-        yield (
-            f"a reseed is {reseed.stage.value}, "
-            f"but {name} is running and refused to say whether there is a leader"
-        )
-    age = None if knowledge.progress_at is None else knowledge.now - knowledge.progress_at
-    # The reseed timeout is long enough even if it is shorter than the probe interval.
-    min_age = min(ledger.settings.probe_interval, ledger.settings.reseed_timeout)
-    # An operator need not wait for the timeout, only until later proposals have failed.
-    failing_for = (
-        0.0
-        if knowledge.progress_failed_at is None
-        else knowledge.now - knowledge.progress_failed_at
-    )
-    outdated = reseed.by_operator and failing_for > ledger.settings.probe_patience
-    if not (quorum_impossible or outdated) and age is not None and age < min_age:
-        yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
-    healthy = {
-        m.name
-        for m in record.members
-        if any(task.id in knowledge.healthy_tasks for task in m.tasks)
-    }
     begins = before is None or before.stage is ReseedStage.RELEASING
-    for voters in possible_voter_sets(record) if begins and not quorum_impossible else ():
-        if has_quorum(len(voters & healthy), len(voters)):
+    if not quorum_impossible:
+        for name in sorted(knowledge.denying_access - dead):
             yield (
-                "a reseed starts, "
-                f"but Mesos and the executors report {', '.join(sorted(healthy))} as healthy"
+                f"a reseed is {reseed.stage.value}, "
+                f"but {name} is running and refused to say whether there is a leader"
             )
+        yield from _check_no_recent_commit(ledger, knowledge, reseed)
+        if begins:
+            yield from _check_no_healthy_quorum(knowledge, record)
     if begins and not reseed.by_operator:
         cannot_vote = dead | readdressed_members(record)
         yield from _check_automatic_start(
             ledger, knowledge, quorum_impossible=lacks_quorum_without(record, cannot_vote)
         )
+
+
+def _check_no_recent_commit(
+    ledger: Ledger, knowledge: SchedulerKnowledge, reseed: Reseed
+) -> Iterator[str]:
+    """Report a reseed that advances although the old cluster has just committed a proposal."""
+    age = None if knowledge.progress_at is None else knowledge.now - knowledge.progress_at
+    # The reseed timeout is long enough even if it is shorter than the probe interval.
+    min_age = min(ledger.settings.probe_interval, ledger.settings.reseed_timeout)
+    # An operator need not wait for the timeout, only until later proposals have failed.
+    failed_at = knowledge.progress_failed_at
+    failing_for = 0.0 if failed_at is None else knowledge.now - failed_at
+    outdated = reseed.by_operator and failing_for > ledger.settings.probe_patience
+    if not outdated and age is not None and age < min_age:
+        yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
+
+
+def _check_no_healthy_quorum(knowledge: SchedulerKnowledge, record: Record) -> Iterator[str]:
+    """Report the start of a reseed while the tasks of a quorum of voters are healthy."""
+    healthy = {
+        m.name
+        for m in record.members
+        if any(task.id in knowledge.healthy_tasks for task in m.tasks)
+    }
+    for voters in possible_voter_sets(record):
+        if has_quorum(len(voters & healthy), len(voters)):
+            yield (
+                "a reseed starts, "
+                f"but Mesos and the executors report {', '.join(sorted(healthy))} as healthy"
+            )
 
 
 def _check_automatic_start(
@@ -139,15 +149,15 @@ def reseeds_wait_for_data(ledger: Ledger, fact: Stored) -> Iterator[str]:
     waited = knowledge.now - knowledge.quorum_possible_at + ledger.settings.reseed_timeout / 2
     for member in fact.record.members:
         directory = ledger.directory_of.get(member.name, "")
-        if (
+        has_exited = (
             member.sandbox
             and member.step in (Step.JOINING, Step.VOTER)
             and member.tasks[-1].ended not in ("", TaskState.GONE_BY_OPERATOR.value)
-            and directory
-            and sandbox_of(directory) not in ledger.deleted_sandboxes
-            and not member.data_gone
-            and waited < ledger.settings.reseed_timeout - 0.001
-        ):
+        )
+        if not has_exited or not directory:
+            continue
+        data_exists = sandbox_of(directory) not in ledger.deleted_sandboxes and not member.data_gone
+        if data_exists and waited < ledger.settings.reseed_timeout - 0.001:
             yield f"a reseed starts without waiting for {member.name}, whose data is in {directory}"
 
 
@@ -270,9 +280,10 @@ def the_best_is_the_seed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     if reseed.seed not in reports:
         return
     best = max(reports, key=lambda name: _log_end(reports[name]))
-    if _log_end(reports[best]) > _log_end(reports[reseed.seed]):
-        ends = _log_end(reports[best]), _log_end(reports[reseed.seed])
-        yield f"the log of seed member {reseed.seed} ends at {ends[1]}, but {best} has {ends[0]}"
+    best_end = _log_end(reports[best])
+    seed_end = _log_end(reports[reseed.seed])
+    if best_end > seed_end:
+        yield f"the log of seed member {reseed.seed} ends at {seed_end}, but {best} has {best_end}"
 
 
 @oracle(Invariant.SEED, EtcdStarted)

@@ -187,11 +187,9 @@ def decode_backup_command(command: Command) -> orders.Backup | None:
     if not isinstance(command, SendMessage):
         return None
     message = orders.decode(command.data)
-    return (
-        message
-        if isinstance(message, orders.Backup) and message.name != export.EXPORT_FILE_NAME
-        else None
-    )
+    if isinstance(message, orders.Backup) and message.name != export.EXPORT_FILE_NAME:
+        return message
+    return None
 
 
 def _min_backup_revision(record: Record | None) -> int:

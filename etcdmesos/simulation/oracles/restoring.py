@@ -75,9 +75,8 @@ def restores_are_wanted(ledger: Ledger, fact: Stored) -> Iterator[str]:
     settings = ledger.settings.restore
     if restore.by_operator:
         deferred = before.deferred_restore if before is not None else None
-        if fact.process not in ledger.restores.requested and not (
-            deferred and deferred.by_operator
-        ):
+        requested_earlier = deferred and deferred.by_operator
+        if fact.process not in ledger.restores.requested and not requested_earlier:
             yield "a manual restore starts, but the operator did not request it"
         return
     if before is not None and before.restore is not None:

@@ -139,7 +139,8 @@ def acknowledges_what_it_took_in(_ledger: Ledger, fact: Stepped) -> Iterator[str
             yield "updates from before the record was loaded are not acknowledged"
         return
     status = event.status
-    if acknowledged != ([status.uuid] if status.uuid and fact.before.may_change_record else []):
+    expected = [status.uuid] if status.uuid and fact.before.may_change_record else []
+    if acknowledged != expected:
         yield f"{status.state.value} of {status.task_id} is not acknowledged as received"
     stray = step.model.record.member_of_task(status.task_id) is None
     if stray and status.terminal:
@@ -251,7 +252,9 @@ def members_have_their_own_volumes(ledger: Ledger, fact: MasterCallExecuted) -> 
     command = fact.command
     if record is None or not isinstance(command, Launch):
         return
-    for task in command.tasks if fact.framework_id == record.framework_id else ():
+    if fact.framework_id != record.framework_id:
+        return
+    for task in command.tasks:
         member = record.member_or_leftover_of_task(task.id)
         own_volume = record.claim_of(member.name).volume_id if member is not None else ""
         for resource in task.resources:

@@ -104,6 +104,15 @@ def liveness_problem(fact: Settled, model: Model) -> str:
             return problem
         if not record.members:
             return ""  # a new cluster has failed to restore its backup, and reports why
+    return _lost_members_problem(fact, model)
+
+
+def _lost_members_problem(fact: Settled, model: Model) -> str:
+    """Describe why lost members do not excuse an unhealthy cluster at a run's end, or return "".
+
+    They do if the scheduler cannot recover by itself, and its status names each of them.
+    """
+    record = model.record
     # A member that is being added has no task to lose yet.  An external member gets a task only
     # when it is declared dead.
     members = [m for m in record.members if m.step is not Step.ADDING and m.tasks]
@@ -135,9 +144,8 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
     A restore must not wait behind volumes with which the cluster could restart.
     """
     if model.phase == "bootstrapping":
-        return Code.WAITING_FOR_OFFERS in _reason_codes(fact, model) and "has reserved" in why(
-            model, fact.now
-        )
+        waits_for_offers = Code.WAITING_FOR_OFFERS in _reason_codes(fact, model)
+        return waits_for_offers and "has reserved" in why(model, fact.now)
     if model.phase == "restoring" and not model.record.served:
         return not fact.rebuildable and "has reserved" in why(model, fact.now)
     waits = model.phase != "restoring" and not fact.operator
@@ -181,8 +189,8 @@ def _adoption_problem(record: Record) -> str:
     if record.move is None or record.move.stage is MoveStage.OUT:
         return ""
     external = len(external_members(record))
-    last_may_stay = record.move.stage is MoveStage.IN
-    return f"{external} external members remain" if external > last_may_stay else ""
+    allowed = 1 if record.move.stage is MoveStage.IN else 0
+    return f"{external} external members remain" if external > allowed else ""
 
 
 def _missed_restore_problem(fact: Settled, model: Model) -> str:

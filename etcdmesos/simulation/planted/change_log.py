@@ -40,13 +40,9 @@ def renumbers_what_it_reads() -> Cores:
                         [revision._replace(number=revision.number + 1) for revision in revisions]
                     )
 
-                starts_early = after > 1
-                return start_watch(
-                    command,
-                    after - starts_early,
-                    renumbered if starts_early else on_revisions,
-                    ttls,
-                )
+                if after > 1:
+                    return start_watch(command, after - 1, renumbered, ttls)
+                return start_watch(command, after, on_revisions, ttls)
 
             super().__init__(start, *args, **kwargs)
 

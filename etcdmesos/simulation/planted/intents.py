@@ -129,19 +129,16 @@ def one_token_for_all_generations() -> Cores:
     """Plant a bug: all bootstrap attempts share one cluster token instead of each having its own,
     so an abandoned attempt's members can join the next."""
 
+    def with_fixed_token(spec_json: bytes) -> bytes:
+        return evolve(MemberSpec.from_json(spec_json), token=FIXED_CLUSTER_TOKEN).to_json()
+
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_bootstrap"](context)
         commands = tuple(
             evolve(
                 command,
                 tasks=tuple(
-                    evolve(
-                        task,
-                        data=evolve(
-                            MemberSpec.from_json(task.data), token=FIXED_CLUSTER_TOKEN
-                        ).to_json(),
-                    )
-                    for task in command.tasks
+                    evolve(task, data=with_fixed_token(task.data)) for task in command.tasks
                 ),
             )
             if isinstance(command, Launch)

@@ -38,11 +38,8 @@ def trusts_an_old_record() -> Cores:
     real_rule = rule_for(acts.StopTask)
 
     def may_stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
-        return (
-            Granted()
-            if model.record.member_of_task(act.task_id) is None
-            else real_rule(model, act, now)
-        )
+        is_stray = model.record.member_of_task(act.task_id) is None
+        return Granted() if is_stray else real_rule(model, act, now)
 
     return replacing(gate_with({acts.StopTask: may_stop}), stale_record, is_newer=lambda *_: False)
 
@@ -67,9 +64,8 @@ def forgets_where_the_data_is() -> Cores:
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
         # Only a rebuilt record has a generation above SKIPPED_GENERATIONS.
-        if record.generation <= SKIPPED_GENERATIONS or not any(
-            member.sandbox for member in record.members
-        ):
+        was_rebuilt = record.generation > SKIPPED_GENERATIONS
+        if not was_rebuilt or not any(member.sandbox for member in record.members):
             return step
         record = evolve(
             record, members=tuple(evolve(member, sandbox="") for member in record.members)
@@ -168,10 +164,8 @@ def forgets_what_it_waited_for() -> Cores:
     without -adopt bootstraps an empty one instead of waiting."""
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
-        return (
-            step
-            if step.save is None
-            else evolve(step, save=evolve(step.save, starts_from=Origin.EMPTY))
-        )
+        if step.save is None:
+            return step
+        return evolve(step, save=evolve(step.save, starts_from=Origin.EMPTY))
 
     return with_step_filter(forget)

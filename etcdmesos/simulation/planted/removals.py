@@ -114,9 +114,8 @@ def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Conte
             other_voters = [
                 other.id for other in member_list.members if not other.learner and other != entry
             ]
-            if has_quorum(
-                len(serving_ids(model, context.now).intersection(other_voters)), len(other_voters)
-            ):
+            serving_voters = serving_ids(model, context.now).intersection(other_voters)
+            if has_quorum(len(serving_voters), len(other_voters)):
                 return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 

@@ -336,23 +336,20 @@ def releases_others_before_the_seed_serves() -> Cores:
         others = [
             member for member in record.members if member.name != reseed.seed and member.tasks
         ]
-        return result.emit(
-            *(
-                SendMessage(
-                    executor_id=member.tasks[-1].executor_id,
-                    agent_id=member.tasks[-1].agent_id,
-                    data=orders.encode(
-                        orders.Release(
-                            task_id=member.tasks[-1].id,
-                            epoch=record.epoch,
-                            generation=reseed.generation,
-                            in_force=record.generation,
-                        )
-                    ),
-                )
-                for member in others
+        messages = []
+        for member in others:
+            task = member.tasks[-1]
+            release = orders.Release(
+                task_id=task.id,
+                epoch=record.epoch,
+                generation=reseed.generation,
+                in_force=record.generation,
             )
-        )
+            data = orders.encode(release)
+            messages.append(
+                SendMessage(executor_id=task.executor_id, agent_id=task.agent_id, data=data)
+            )
+        return result.emit(*messages)
 
     return _with_changed_reseed_plan(change)
 
