@@ -115,14 +115,15 @@ class Extent:
         match = _NAME.fullmatch(file)
         if match is None:
             return None
-        after, last, since, until = map(int, match.groups()[:4])
+        *numbers, resumed_flag, closed_flag = match.groups()
+        after, last, since_ms, until_ms = map(int, numbers)
         extent = cls(
             after=after,
             last=last,
-            since=since / 1000,
-            until=until / 1000,
-            resumed=bool(match[5]),
-            closed=bool(match[6]),
+            since=since_ms / 1000,
+            until=until_ms / 1000,
+            resumed=bool(resumed_flag),
+            closed=bool(closed_flag),
         )
         plausible = after <= last and extent.since <= extent.until < YEAR_10000
         return extent if plausible and extent.file == file else None
@@ -246,7 +247,8 @@ def _revision_offsets(data: bytes, offset: int, count: int) -> list[int]:
         _, change_count, lease_count = _REVISION.unpack_from(data, offset)
         offset += _REVISION.size
         while change_count:
-            offset += _CHANGE.size + _CHANGE.unpack_from(data, offset)[1]
+            _, entry_length = _CHANGE.unpack_from(data, offset)
+            offset += _CHANGE.size + entry_length
             change_count -= 1
         offset += lease_count * _LEASE.size
     if offset != len(data) - _HASH_BYTES:

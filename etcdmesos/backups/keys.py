@@ -249,7 +249,8 @@ def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
             for entry in (difference.in_backup, difference.in_cluster)
             if entry is not None
         )
-        if batch and (len(batch) == BATCH_KEYS or batch_bytes + value_bytes > BATCH_BYTES):
+        batch_is_full = len(batch) == BATCH_KEYS or batch_bytes + value_bytes > BATCH_BYTES
+        if batch and batch_is_full:
             yield batch
             batch = []
             batch_bytes = 0

@@ -245,7 +245,8 @@ class Log:
             return self._recent
         if self._last_read is None or self._last_read[0] != ref:
             self._last_read = ref, self._segments.read(folder, self.cluster_id, extent)
-        return self._last_read[1]
+        _, segment = self._last_read
+        return segment
 
     def revisions(self, after: int, until: int) -> Iterator[Revision]:
         """Yield the revisions above `after`, up to `until`, with lease TTLs that were stored later.
@@ -408,8 +409,7 @@ class Log:
         return by_time + self.by_revision(mark.revision, mark.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
-        """Return the headers of the `segments` that no other continues, to check for clock
-        jumps."""
+        """Return the headers of the `segments` without a successor, to check for clock jumps."""
         folders = dict(segments)
         final = sorted(times.final_extents(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)

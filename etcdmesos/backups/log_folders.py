@@ -91,7 +91,8 @@ class LogFolders:
         existing = range(len(self._folders))
         chosen = {index for index in indexes if index in existing}
         for direction in (-1, 1):
-            for edge in [index for index in sorted(chosen) if index + direction not in chosen]:
+            edges = [index for index in sorted(chosen) if index + direction not in chosen]
+            for edge in edges:
                 for index in range(edge, edge + direction * MAX_EMPTY_FOLDERS, direction):
                     neighbour = index + direction
                     if neighbour not in existing or self._segments([index]):

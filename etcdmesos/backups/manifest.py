@@ -234,7 +234,9 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
     except Exception as error:
         # cattrs can raise an ExceptionGroup of any errors.  All make the manifest unusable.
         raise BadManifest(f"the manifest of {name} cannot be read") from error
-    if (manifest.format == ENCRYPTED_FORMAT) != (manifest.encryption is not None):
+    has_encrypted_format = manifest.format == ENCRYPTED_FORMAT
+    is_encrypted = manifest.encryption is not None
+    if has_encrypted_format != is_encrypted:
         raise BadManifest(f"the manifest of {name} has a format that does not match its encryption")
     if (manifest.cluster, manifest.name) != (cluster, name):
         raise BadManifest(f"the manifest of {name} says it is {manifest.cluster}/{manifest.name}")

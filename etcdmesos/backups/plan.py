@@ -356,7 +356,8 @@ def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None
     and then the newer one is used.  Raises NoSuchBackup if the time is ambiguous within one log.
     """
     for scope in scopes:
-        if moment.time <= scope.until and (mark := scope.log.revision_at(moment.time)):
+        within_scope = moment.time <= scope.until
+        if within_scope and (mark := scope.log.revision_at(moment.time)):
             if scope.log.is_ambiguous(moment.time, mark):
                 raise NoSuchBackup(
                     f"{moment} cannot be restored: the scheduler's clock was changed, so that time "

@@ -73,4 +73,5 @@ def has_lost_segments(extents: Sequence[Extent], base: Manifest, stored: Extent 
 
 def round_robin(items: Sequence[T], turn: int, count: int) -> list[T]:
     """Return up to `count` of the `items`, round robin: each turn continues after the last one."""
-    return [items[(turn * count + offset) % len(items)] for offset in range(min(count, len(items)))]
+    start = turn * count
+    return [items[(start + offset) % len(items)] for offset in range(min(count, len(items)))]

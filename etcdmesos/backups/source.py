@@ -122,14 +122,17 @@ def redact_source(text: str) -> str:
     scheme, separator, rest = text.partition("?")[0].partition("://")
     host, slash, path = rest.partition("/")
     user, at_sign, host = host.rpartition("@")
-    return f"{scheme}{separator}{'***' if ':' in user else user}{at_sign}{host}{slash}{path}"
+    has_password = ":" in user
+    shown_user = "***" if has_password else user
+    return f"{scheme}{separator}{shown_user}{at_sign}{host}{slash}{path}"
 
 
 def _without_user(url: str) -> str:
     """Remove the user from `url`, so that two URLs of the same folder compare equal."""
     scheme, separator, rest = url.partition("://")
     host, slash, path = rest.partition("/")
-    return scheme + separator + host.rpartition("@")[2] + slash + path
+    _user, _, host = host.rpartition("@")
+    return scheme + separator + host + slash + path
 
 
 class NoSuchBackup(EtcdMesosError):

@@ -25,6 +25,5 @@ class SuspectLog:
         An empty segment counts too, because a corrupt member may have missed a write.
         """
         later_at_same_revision = extent.after == self.after and extent.until > self.since
-        return cluster_id == self.cluster_id and (
-            extent.last > self.after or later_at_same_revision
-        )
+        has_later_revisions = extent.last > self.after
+        return cluster_id == self.cluster_id and (has_later_revisions or later_at_same_revision)

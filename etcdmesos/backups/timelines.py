@@ -144,7 +144,8 @@ def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
     """
     branch = next((backup.branch for backup in backups if backup.branch), None)
     source = next((backup.restored_from for backup in backups if backup.restored_from), "")
-    if oldest and source and (branch is None or branch.backup != source):
+    branch_names_source = branch is not None and branch.backup == source
+    if oldest and source and not branch_names_source:
         return Branch(backup=source, at=backups[-1].taken_at)
     return branch
 

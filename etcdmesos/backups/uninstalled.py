@@ -29,13 +29,13 @@ def marked_origins(files: Collection[str]) -> frozenset[str]:
     A marker does not count if its framework has taken a backup since, because it is still running.
     """
     origins = {origin_in(backup_name_of_file(file, SUFFIX)) for file in files} - {""}
-    return frozenset(
-        origin
-        for origin in origins
-        if not is_newer(
-            _newest_name(files, MANIFEST_SUFFIX, origin), _newest_name(files, SUFFIX, origin)
-        )
-    )
+    uninstalled = []
+    for origin in origins:
+        newest_backup = _newest_name(files, MANIFEST_SUFFIX, origin)
+        newest_marker = _newest_name(files, SUFFIX, origin)
+        if not is_newer(newest_backup, than=newest_marker):
+            uninstalled.append(origin)
+    return frozenset(uninstalled)
 
 
 def _newest_name(files: Iterable[str], suffix: str, origin: str) -> str:

@@ -167,7 +167,8 @@ def tail_is_suspect(context: Context) -> bool:
 
     The scheduler lists the suspect ranges of the log.  Memory must be emptied once for each range.
     """
-    return not set(context.model.situation.suspect) <= set(context.model.discarded)
+    new_suspect_ranges = set(context.model.situation.suspect) - set(context.model.discarded)
+    return bool(new_suspect_ranges)
 
 
 def tail_discarded(context: Context) -> bool:
@@ -348,7 +349,7 @@ def read_changes(context: Context) -> Context:
     revision if it cannot continue.
     """
     model = context.model
-    member = context.model.situation.member
+    member = model.situation.member
     if member is None or model.under_way(ReadChanges):
         return context
     if context.now < model.read_at + READ_INTERVAL_SECONDS:
@@ -384,7 +385,8 @@ def _restart_revision(model: Follower, member_revision: int) -> int:
         return member_revision
     backlog = member_revision - model.tail.last
     next_revision_compacted = model.missed and backlog > 0
-    return member_revision if backlog > MAX_BACKLOG_REVISIONS or next_revision_compacted else 0
+    too_far_behind = backlog > MAX_BACKLOG_REVISIONS
+    return member_revision if too_far_behind or next_revision_compacted else 0
 
 
 def _should_refill_gap(model: Follower, member_revision: int) -> bool:
@@ -428,7 +430,7 @@ def discard_changes(context: Context) -> Context:
 def open_log(context: Context) -> Context:
     """Open the folder of the newest backup for segments.  After a failure, wait before retrying."""
     model = context.model
-    situation = context.model.situation
+    situation = model.situation
     if situation.base is None or model.under_way(OpenLog, StoreSegment):
         return context
     due_at = model.store_requested_at + STORE_RETRY_SECONDS
@@ -513,7 +515,8 @@ def request_backup(context: Context) -> Context:
     tried to fill the gap.
     """
     model = context.model
-    if model.situation.member is None or not model.situation.serving or model.situation.backing_up:
+    cluster_serves = model.situation.member is not None and model.situation.serving
+    if not cluster_serves or model.situation.backing_up:
         return context
     if model.store_failure or _watch_is_restarting(model):
         return context

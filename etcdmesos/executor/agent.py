@@ -14,7 +14,7 @@ import math
 from attrs import evolve
 
 from etcdmesos.executor.commands import SendUpdate, Subscribe
-from etcdmesos.executor.model import Context, Model, Process, StatusContent, Update
+from etcdmesos.executor.model import Context, Model, Process, ReportedStatus, StatusContent, Update
 from etcdmesos.executor.settings import (
     BACKOFF_FIRST,
     FINAL_UPDATE_TIMEOUT,
@@ -98,19 +98,18 @@ def plan_status_update(context: Context) -> Context:
     to TASK_STARTING.  That informs schedulers and operators without a connection to the member.
     """
     model = context.model
-    has_ever_served = model.has_ever_served
-    state = RUNNING if has_ever_served else STARTING
+    state = RUNNING if model.has_ever_served else STARTING
     healthy = _health_to_report(context)
     if healthy and model.etcd.not_serving_since is not None:
         # etcd has only just stopped serving.  Wake up when it must be reported as unhealthy.
         context = context.wake_by(model.etcd.not_serving_since + UNHEALTHY_AFTER)
-    status = (
-        state,
-        healthy,
-        model.record.held,
-        model.draining,
-        _is_loading(model),
-        _down_cause(model),
+    status = ReportedStatus(
+        state=state,
+        healthy=healthy,
+        held=model.record.held,
+        draining=model.draining,
+        loading=_is_loading(model),
+        down_cause=_down_cause(model),
     )
     if status == model.last_reported_status:
         return context
@@ -138,8 +137,8 @@ def _health_to_report(context: Context) -> bool | None:
     if etcd.not_serving_since is None or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER:
         return False
     # A lost leader is usually replaced within an election or two, so keep the reported health.
-    last_state, last_healthy = model.last_reported_status[:2]
-    already_reported_unhealthy = last_state == RUNNING and last_healthy is False
+    reported = model.last_reported_status
+    already_reported_unhealthy = reported.state == RUNNING and reported.healthy is False
     return not already_reported_unhealthy
 
 

@@ -262,7 +262,8 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
     if starts_etcd and model.spec is not None and model.spec.restores:
         raise InvariantBroken("etcd would be started empty instead of from the backup")
     operations = [command for command in step.commands if isinstance(command, DATA_OPERATIONS)]
-    if len(operations) > 1 or (operations and model.etcd.process is not Process.NONE):
+    etcd_may_be_running = model.etcd.process is not Process.NONE
+    if len(operations) > 1 or (operations and etcd_may_be_running):
         raise InvariantBroken("an operation would start on data that is in use")
     needs_hold = any(
         isinstance(command, RunCopy | FetchSnapshot | WriteExtended) for command in operations

@@ -212,7 +212,8 @@ def handle_discard(context: Context, command: Discard) -> Context:
     context = context.with_reseed(report_due=True)
     cluster_generation = command.in_force
     reseed_is_unfinished = record.seeded > cluster_generation
-    if model.phase != "running" or record.held is not None or reseed_is_unfinished:
+    is_serving = model.phase == "running" and record.held is None
+    if not is_serving or reseed_is_unfinished:
         return context
     # The last reseed has succeeded, so forget how to roll it back.
     context = context.with_record(seeded=NOT_SEEDED).with_reseed(original=None)

@@ -6,7 +6,7 @@ Nothing here makes decisions.  Those are in the chart's conditions and actions.
 from __future__ import annotations
 
 import enum
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from attrs import evolve, field, frozen
 
@@ -178,6 +178,17 @@ class Held:
 
     def __str__(self) -> str:
         return f"held by epoch {self.epoch}, generation {self.generation}"
+
+
+class ReportedStatus(NamedTuple):
+    """The facts about the member whose change causes a new status update."""
+
+    state: str = ""
+    healthy: bool | None = None
+    held: Held | None = None
+    draining: bool = False
+    loading: bool = False
+    down_cause: str = ""
 
 
 NOT_SEEDED = 0
@@ -359,15 +370,7 @@ class Model(Stateful):
     updates: tuple[Update, ...] = ()
     """The status updates that the agent has not acknowledged, oldest first."""
     update_count: int = 0
-    last_reported_status: tuple[str, bool | None, Held | None, bool, bool, str] = (
-        "",
-        None,
-        None,
-        False,
-        False,
-        "",
-    )
-    """The state, health, hold, draining, loading and down values of the last status update."""
+    last_reported_status: ReportedStatus = field(factory=ReportedStatus)
     log_message: str = ""
     """A sentence for the log about the last event.  Empty if there is nothing worth logging."""
 

@@ -76,6 +76,7 @@ def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
                 str(stats.get("framework_id", "")), operator.index(stats.get("generation", 0))
             ),
             knows_cluster=bool(stats.get("knows_cluster", True)),
+            # In the phase "recovering", the scheduler has yet to compare its record with Mesos.
             confirmed=bool(stats.get("healthy")) and stats["phase"] != "recovering",
             client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
             client_url_by_id={

@@ -107,12 +107,12 @@ class Finder:
     def find(self) -> Cluster:
         """Return the current cluster, as its scheduler announces it.  Raises NotFound.
 
-        Without a trusted announcement, infer it from the members and the Mesos master's tasks
-        (hints).
+        Without a trusted announcement, infer it from the members and the Mesos master's tasks.
         """
         self._scheduler_errors = {}
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
-        hints_are_fresh = self._read_master_at == -math.inf and self._read_master()
+        is_first_lookup = self._read_master_at == -math.inf
+        hints_are_fresh = is_first_lookup and self._read_master()
         announcement = self._ask_schedulers(hints_are_fresh)
         if announcement is not None and self._believes(announcement):
             self._master_interval = 0.0
@@ -161,7 +161,8 @@ class Finder:
                 self._scheduler_errors[url] = f"{url} is a standby"
                 # Follow the standby's pointer, because the next read of the master may be far off.
                 leader = leader_admin_address(stats.get("holder"))
-                leader_url = f"{'https' if url.startswith('https:') else 'http'}://{leader}"
+                scheme = "https" if url.startswith("https:") else "http"
+                leader_url = f"{scheme}://{leader}"
                 if leader and leader_url not in urls:
                     urls.append(leader_url)
             elif self._believes(announcement):
@@ -175,8 +176,8 @@ class Finder:
         """Raise ValueError if the announcement is from another framework's scheduler.
 
         Restarted schedulers can swap addresses.  The name alone does not identify a framework,
-        because older schedulers do not report it, and another Mesos may have the same one.  The
-        hints are what the Mesos master lists; they are fresh if it was read during this lookup.
+        because older schedulers do not report it, and another Mesos may have the same one.
+        `hints_are_fresh` says whether the Mesos master was read during this lookup.
         """
         wanted = self._wanted
         name = announcement.framework_name
@@ -184,10 +185,11 @@ class Finder:
         own_ids = {*self._hints.framework_ids, self._current.generation.framework_id} - {""}
         has_default_name = wanted.framework_name == f"etcd-{wanted.cluster_name}"
         may_rename = has_default_name and hints_are_fresh and not own_ids
-        if may_rename and name not in ("", wanted.framework_name) and self._is_listed(announcement):
+        has_other_name = name not in ("", wanted.framework_name)
+        if may_rename and has_other_name and self._is_listed(announcement):
             # No framework has the default name, so -admin-urls alone selects the framework.
             self._wanted = evolve(wanted, framework_name=name)
-        elif name and name != wanted.framework_name:
+        elif has_other_name:
             raise ValueError(f"is the scheduler of framework {name!r:.100}")
         elif framework_id and own_ids and framework_id not in own_ids:
             raise ValueError(f"is the scheduler of the framework with ID {framework_id!r:.100}")
@@ -233,7 +235,7 @@ class Finder:
     # Without a scheduler
 
     def _read_master(self) -> bool:
-        """Read the framework's tasks and scheduler URLs (hints) from Mesos.
+        """Read the framework's tasks and scheduler URLs from Mesos.
 
         Return True on success.
         """
@@ -263,12 +265,14 @@ class Finder:
 
         Raises NotFound.
         """
-        urls = (*(self._found.client_urls if self._found else ()), *self._hints.client_urls)
+        last_known_urls = self._found.client_urls if self._found else ()
+        urls = (*last_known_urls, *self._hints.client_urls)
         if not urls or self._lacks_certificate(urls):
             errors = (f"its scheduler: {error}" for error in self._scheduler_errors.values())
-            raise NotFound("; ".join((NEEDS_SCHEDULER if urls else self._why_no_members, *errors)))
-        # The hints are the master's list of tasks.  An old list never selects a cluster, because
-        # another framework may have those ports by now.
+            reason = NEEDS_SCHEDULER if urls else self._why_no_members
+            raise NotFound("; ".join((reason, *errors)))
+        # Only a fresh list of the master's tasks may select a cluster, because another framework
+        # may have the ports in an old list by now.
         if hints_are_fresh:
             lists, failures = self._ask_members(urls, stop_at_id="")
             self._infer_current_cluster(lists)

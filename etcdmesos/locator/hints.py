@@ -108,7 +108,7 @@ def _member_tasks(
 def current_cluster_id(
     hints: Hints, lists_by_url: Mapping[str, MemberList], known: Generation, stable_seconds: float
 ) -> str:
-    """Return the ID of the current cluster, or "" if the master's tasks (`hints`) leave doubt.
+    """Return the ID of the current cluster, or "" if the master's tasks leave doubt.
 
     `known` is the generation that was current so far, and `lists_by_url` has the members'
     responses.  The same clusters have responded for the last `stable_seconds`.  A seed (the

@@ -143,7 +143,10 @@ class Tool:
     def parse(cls, text: str) -> Tool | None:
         """Parse the result of `str(tool)`.  Return None if `text` has another format."""
         parts = text.split()
-        return cls(name=parts[0], sha256=parts[1], url=parts[2]) if len(parts) == 3 else None
+        if len(parts) != 3:
+            return None
+        name, sha256, url = parts
+        return cls(name=name, sha256=sha256, url=url)
 
 
 TOOL_VARIABLE = "ETCD_MESOS_RESTORE_TOOL"

@@ -266,7 +266,8 @@ def _slow_members_to_abandon(model: Model) -> frozenset[str]:
     There are none unless a healthy member that is not being drained can take those clients.
     """
     passing = {endpoint.member_id for endpoint, health in model.checks.items() if health.passing}
-    if not passing - model.advice.draining:
+    healthy_alternatives = passing - model.advice.draining
+    if not healthy_alternatives:
         return frozenset()
     return frozenset(
         member_id

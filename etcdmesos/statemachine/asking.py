@@ -111,7 +111,9 @@ def _matches_observation(request: Asked, event: Event) -> bool:
     command = request.command
     if not isinstance(command, event.ends):
         return False
-    shared = {f.name for f in fields(type(command))} & {f.name for f in fields(type(event))}
+    command_fields = {field.name for field in fields(type(command))}
+    event_fields = {field.name for field in fields(type(event))}
+    shared = command_fields & event_fields
     return all(getattr(command, name) == getattr(event, name) for name in shared)
 
 

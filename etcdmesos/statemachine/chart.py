@@ -61,7 +61,9 @@ class Chart(Generic[C]):
         self.actions = actions
         self._ignored = _reasons_by_state_and_event(definition.ignored)
         self._impossible = _reasons_by_state_and_event(definition.impossible)
-        self._handled = {(s, t.trigger) for t in definition.transitions for s in t.source}
+        self._handled = {
+            (state, entry.trigger) for entry in definition.transitions for state in entry.source
+        }
         self._machine = self.machine(model=None)
 
     def machine(self, kind: Callable[..., Any] = transitions.Machine, **options: Any) -> Any:

@@ -37,7 +37,11 @@ class Coverage:
         """Return the coverage before the first step, in which everything is still missing."""
         chart = controller.chart.definition
         transitions = [_label(entry) for entry in chart.transitions if entry.trigger != RECONCILE]
-        outcomes = [outcome_name(kind, how) for kind in controller.commands for how in OUTCOMES]
+        outcomes = [
+            outcome_name(command, outcome)
+            for command in controller.commands
+            for outcome in OUTCOMES
+        ]
         return cls(
             chart=chart.name, states=list(chart.states), transitions=transitions, outcomes=outcomes
         )
@@ -66,6 +70,7 @@ class Coverage:
         return watched
 
     def __str__(self) -> str:
+        """Return the report of what was never tested, or "" if everything was."""
         gaps = (
             *(("Transition never taken", (entry,)) for entry in self.transitions),
             ("Outcomes never seen", self.outcomes),

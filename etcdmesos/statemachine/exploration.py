@@ -61,6 +61,7 @@ class Exploration:
         return self.complete and self.counterexample is None
 
     def __repr__(self) -> str:
+        """Return the counterexample, or else the search's bounds and what it did not reach."""
         if self.counterexample is not None:
             return f"Counterexample, found after {self.states:,} states:\n{self.counterexample}"
         bounds = f"at most {self.faults} fault{'s' * (self.faults != 1)}"
@@ -214,14 +215,11 @@ class _Process(VirtualProcess):
             self.failed,
             self.events_left,
         )
-        return number(
-            (
-                *(self.loop.model, self.loop.wake_at, self.record, self.unsaved),
-                bool(self.loop.store.known),
-                *(self.now, self.wakes_at_once, self._environment, self._happenings),
-                *(sorted(map(number, values)) for values in unordered),
-            )
-        )
+        process_state = (self.loop.model, self.loop.wake_at, self.record, self.unsaved)
+        record_is_confirmed = bool(self.loop.store.known)
+        world_state = (self.now, self.wakes_at_once, self._environment, self._happenings)
+        sorted_item_ids = (sorted(map(number, values)) for values in unordered)
+        return number((*process_state, record_is_confirmed, *world_state, *sorted_item_ids))
 
     def moves(self) -> Iterator[_Move]:
         """Yield all that can happen next: a command's result, an event, the timer, or a fault."""

@@ -17,6 +17,8 @@ from etcdmesos.statemachine.step import Command, CommandUnknown, Event
 
 
 class Stage(enum.Enum):
+    """The progress of a command in the queue."""
+
     WAITING = "waiting"
     SENT = "sent"
     IN_DOUBT = "in doubt"

@@ -92,7 +92,8 @@ class RecordText:
             except (KeyError, ValueError):
                 skipped.append((name, fields))
         loaded = LoadedCommands(commands)
-        loaded.skipped, loaded.dump = skipped, _written_entries
+        loaded.skipped = skipped
+        loaded.dump = _written_entries
         return loaded
 
     def _dump_commands(self, commands: Iterable[Command]) -> Iterator[tuple[str, Any]]:

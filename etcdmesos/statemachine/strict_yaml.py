@@ -82,9 +82,9 @@ def _load_yaml(text: str, origin: str) -> Any:
     resolvers = Loader.yaml_implicit_resolvers
     Loader.yaml_implicit_resolvers = resolvers | {
         first_letter: [
-            resolver
-            for resolver in resolvers[first_letter]
-            if resolver[0] != "tag:yaml.org,2002:bool"
+            (tag, pattern)
+            for tag, pattern in resolvers[first_letter]
+            if tag != "tag:yaml.org,2002:bool"
         ]
         for first_letter in "yYnNoO"
     }

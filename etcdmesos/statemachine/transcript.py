@@ -16,7 +16,8 @@ class Transcript:
 
     def then(self, *words: object) -> None:
         """Add a consequence to the last step."""
-        self._steps[-1][1].append(words)
+        _, lines = self._steps[-1]
+        lines.append(words)
 
     @property
     def steps(self) -> tuple[str, ...]:

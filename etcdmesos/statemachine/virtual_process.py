@@ -293,7 +293,10 @@ class VirtualProcess:
     def answer(self, command: Command) -> Iterable[Event]:
         """Apply `command` to the environment.  Return its outcome, and any events that follow."""
         events = as_events(self._environment.carry_out(command))
-        return events or (self.answers.get(type(command), _done)(command),)
+        if events:
+            return events
+        make_outcome = self.answers.get(type(command), _done)
+        return (make_outcome(command),)
 
     def _complete(self, command: Command, response: Iterable[Event] | None = None) -> None:
         """Deliver the events that complete `command`.  Without a `response`, execute it first.
@@ -342,7 +345,7 @@ class VirtualProcess:
         """Remove a command from those in progress.  Returns the state that requested it."""
         index = self.under_way.index(command)
         del self.under_way[index]
-        self._responses = [entry for entry in self._responses if entry[0] != command]
+        self._responses = [(other, events) for other, events in self._responses if other != command]
         return self.asked_while.pop(index)
 
     def _held_response(self, command: Command) -> tuple[Event, ...] | None:
