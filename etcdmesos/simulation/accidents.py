@@ -67,6 +67,7 @@ class CutOff(Fault):
     def inject(self, world: Any) -> None:
         """Block a random machine's outgoing traffic, incoming traffic or both for `seconds`."""
         network: Network = world.network
+        # The random `pick` selects one of three directions, and its quotient selects the machine.
         name = chosen(world.hosts.all(), self.pick // 3).name
         others = [other for other in network.endpoints if other != name]
         outgoing = [(name, other) for other in others]
@@ -97,7 +98,9 @@ class MessagesLost(Fault):
         def fate(_message: Message, _source: str, _target: str) -> float | None:
             """Drop 30 % of the messages, and delay another 30 % by 3 to 6 seconds."""
             drawn = random.random()
-            return None if drawn < 0.3 else 10 * drawn if drawn < 0.6 else 0.0
+            if drawn < 0.3:
+                return None
+            return 10 * drawn if drawn < 0.6 else 0.0
 
         world.network.fate = fate
         world.undo_after(self.seconds, lambda: setattr(world.network, "fate", None))

@@ -243,6 +243,7 @@ def _check_values(options: Options) -> None:
 def _test_config(options: Options) -> SchedulerConfig:
     """Return the configuration of a world without `config`.  Its files are never opened."""
     snapshot_count = options.snapshot_count
+    auto_restore = options.restore_automatic and options.backup_interval
     config = SchedulerConfig(
         master=MASTER,
         cluster_size=options.cluster_size,
@@ -261,9 +262,7 @@ def _test_config(options: Options) -> SchedulerConfig:
         backup_url=TARGET if options.backup_interval else "",
         backup_keep=str(options.backup_keep),
         change_log_interval=options.change_log_interval,
-        restore_policy="auto"
-        if options.restore_automatic and options.backup_interval
-        else "manual",
+        restore_policy="auto" if auto_restore else "manual",
         restore_older=options.restore_older,
     )
     if size := options.volume_size:

@@ -137,7 +137,7 @@ def run_scenario(world: World, scenario: Callable[[], None]) -> Outcome:
 
 
 def _inject_faults(world: World) -> None:
-    """Inject the faults that open a run, and then the random ones.
+    """Inject the faults that must be active from the start, and then the random ones.
 
     Unless `options.early` is set, wait for a healthy cluster in between.
     """
@@ -183,7 +183,8 @@ def _fetch_restore_points(world: World) -> None:
     """Fetch the end of the change log and some past points in time, for the oracles to check."""
     world.operator.fetch()
     for _ in range(RESTORE_POINTS_TO_FETCH if world.ledger.acknowledged else 0):
-        world.operator.fetch(world.operator.moment(world.observer.log.random.randrange(PICK_RANGE)))
+        pick = world.observer.log.random.randrange(PICK_RANGE)
+        world.operator.fetch(world.operator.moment(pick))
 
 
 def _finish_migration(world: World) -> None:
@@ -225,14 +226,14 @@ def _is_settled(world: World) -> bool:
         return False  # the operator may declare them dead shortly after they have exited
     if settled.leaders != 1 or model.record.closure is not None:
         return False
-    if (log := world.observer.log.at_rest()) is not None and unrestorable_problem(
-        world.ledger, log
-    ):
+    log = world.observer.log.at_rest()
+    if log is not None and unrestorable_problem(world.ledger, log):
         return False
     no_stray_tasks = all(
         model.record.member_of_task(task) or _only_keeps_data(model, task) for task in settled.alive
     )
-    return (model.store.rebuilding or no_stray_tasks) and not settled.unsaid
+    all_updates_delivered = not settled.unsaid
+    return (model.store.rebuilding or no_stray_tasks) and all_updates_delivered
 
 
 def _only_keeps_data(model: Model, task_id: str) -> bool:
@@ -291,10 +292,10 @@ class Report:
         ]
         unchecked = not_run(self.checks)
         if counters:
-            lines += _format_counts("faults", self.faults) + _format_counts(
-                "skipped", self.faults_skipped
-            )
-            lines += _format_counts("phases", self.phases) + _format_counts("checks", self.checks)
+            lines += _format_counts("faults", self.faults)
+            lines += _format_counts("skipped", self.faults_skipped)
+            lines += _format_counts("phases", self.phases)
+            lines += _format_counts("checks", self.checks)
             lines += [f"not checked {', '.join(unchecked)}"] if unchecked else []
         else:
             lines += [

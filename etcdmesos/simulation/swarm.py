@@ -134,9 +134,8 @@ def draw(
     fault_pause = random.choice(FAULT_PAUSES)
     min_interval = MIN_INTERVAL_FACTOR * fault_pause
     disasters = _draw_disasters(seed, groups["disasters"], faults)
-    backup_share, volume_share = (
-        (PREPARED_SHARE, PREPARED_SHARE) if disasters else (BACKUP_SHARE, VOLUME_SHARE)
-    )
+    backup_share = PREPARED_SHARE if disasters else BACKUP_SHARE
+    volume_share = PREPARED_SHARE if disasters else VOLUME_SHARE
     backup_options, backup_faults = _draw_backups(seed, backup_share, groups["backups"])
     restore_options, restore_faults = (
         _draw_restores(seed, groups["restores"]) if backup_options else ({}, {})
@@ -267,11 +266,8 @@ def _with_gray_failures(options: Options, fault_names: list[str]) -> Options:
         or random.random() >= GRAY_FAILURE_SHARE
     ):
         return options
-    weight = (
-        random.choice((1.0, HIGH_WEIGHT))
-        * max(1.0, sum(options.faults.values()))
-        / len(fault_names)
-    )
+    other_faults_weight = max(1.0, sum(options.faults.values()))
+    weight = random.choice((1.0, HIGH_WEIGHT)) * other_faults_weight / len(fault_names)
     return evolve(
         options,
         probe_interval=max(2.0, options.probe_interval),
@@ -307,10 +303,8 @@ def _draw_quorum_faults(seed: int, fault_names: list[str]) -> dict[str, float]:
     random = Random(f"quorum {seed}")  # noqa: S311 (nothing secret)
     if random.random() >= QUORUM_LOSS_SHARE:
         return {}
-    share, weight = (
-        random.choice((0.15, 0.4, 0.8)),
-        random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2)),
-    )
+    share = random.choice((0.15, 0.4, 0.8))
+    weight = random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2))
     return {name: weight for name in fault_names if random.random() < share}
 
 
@@ -333,7 +327,8 @@ def _draw_backups(
         "backup_partial": random.random() < 0.5,
         "backups_lost": random.random() < 0.2,
     }
-    share, weight = random.choice((0.3, 0.6)), random.choice((HIGH_WEIGHT, HIGH_WEIGHT**2))
+    share = random.choice((0.3, 0.6))
+    weight = random.choice((HIGH_WEIGHT, HIGH_WEIGHT**2))
     return options, {name: weight for name in fault_names if random.random() < share}
 
 
@@ -449,7 +444,7 @@ def _draw_placement(seed: int, size: int, agents: int) -> tuple[int, str]:
     if random.random() >= ZONE_SHARE:
         return 0, ""
     zones = random.choice((2, 3))
-    members_per_zone = -(-size // zones)
+    members_per_zone = -(-size // zones)  # rounded up
     choices = ["", "hostname:UNIQUE", "@region:CLUSTER,hostname:LIKE:agent-.*"]
     if agents // zones >= members_per_zone:
         choices += [f"@zone:MAX_PER:{members_per_zone}", "@zone:GROUP_BY"]

@@ -72,12 +72,12 @@ class End:
         network = self._network
         extra_delay = 0.0
         if network.fate is not None and self.endpoint != self.other.endpoint:
-            fate = network.fate(Message.PEER, self.endpoint, self.other.endpoint)
-            if fate is None:
+            injected_delay = network.fate(Message.PEER, self.endpoint, self.other.endpoint)
+            if injected_delay is None:
                 # TCP cannot skip a message, so losing one breaks the connection.
                 self.reset()
                 return
-            extra_delay = fate
+            extra_delay = injected_delay
         self._enqueue_at_peer(extra_delay, function, arguments)
 
     def _enqueue_at_peer(

@@ -109,6 +109,7 @@ class Network:
         self.clock = clock
         self.random = random
         self.fate: Fate | None = None
+        """The injected fault that delays or drops messages, if there is one."""
         self.late_probability = 0.0
         """The probability that TCP retransmits a message once its cut link heals."""
         self.late_within = 15.0
@@ -236,7 +237,7 @@ class Network:
         """Call `function(*arguments)` at the target after the latency, unless it gets lost."""
         clock = self.clock
         arrival = clock.now + self.latency(source, target)
-        if self.fate is not None:
+        if self.fate is not None:  # an injected fault delays or drops messages
             extra_delay = self.fate(message, source, target)
             if extra_delay is None:
                 return
@@ -299,7 +300,8 @@ class Network:
         deadline = self.clock.now + timeout
         exchange = Exchange(self, source, endpoint, timeout, deadline, done)
         exchange._timer = self.clock.call_at(deadline, exchange._time_out)
-        if endpoint in self._down and self.connected(source, endpoint):
+        endpoint_exists = endpoint in self._down
+        if endpoint_exists and self.connected(source, endpoint):
             # The connection succeeds, so after a timeout the request may have taken effect.
             exchange._timeout_failure = CallFailure.NO_ANSWER
             self.deliver(

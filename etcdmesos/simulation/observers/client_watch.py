@@ -97,7 +97,9 @@ class ClientWatch:
         if all(leader.raft.state.alarms for leader in leaders):
             return False
         leader, *others = leaders
-        return None if others or self._abandoned(leader) or not self.undisturbed(leader) else True
+        if others or self._abandoned(leader) or not self.undisturbed(leader):
+            return None
+        return True
 
     def _abandoned(self, leader: EtcdProcess) -> bool:
         """Return whether `leader` is in neither the current cluster nor its pending successor."""
@@ -136,7 +138,9 @@ class ClientWatch:
         """Return whether all links between the members, the scheduler and `endpoints` work."""
         network = self._world.network
         hosts = {self._world.scheduler.host.name, *endpoints, *(m.host.name for m in members)}
-        return network.fate is None and not any(map(hosts.issuperset, network.impaired()))
+        if network.fate is not None:  # an injected fault delays or drops messages
+            return False
+        return not any(a in hosts and b in hosts for a, b in network.impaired())
 
 
 def _knows_members(model: Model) -> bool:

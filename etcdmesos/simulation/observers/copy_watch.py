@@ -140,30 +140,35 @@ class CopyWatch:
         elif isinstance(request, e.UninstallAsked):
             self._world.see(f.LossAccepted(request="uninstall"))
         elif isinstance(request, e.ReleaseAsked | e.DeclareDeadAsked):
-            stored = [
-                _StoredData(host, path, data)
-                for host in self._world.hosts.all()
-                for path, data in host.disk.all_contents().items()
-                if isinstance(data, DataDirectory)
-            ]
-            # The request also covers the other data in the member's sandbox.
-            name_pattern = "|".join(map(re.escape, request.members))
-            named_copies = (
-                item
-                for item in stored
-                if re.search(rf"(^|/)({name_pattern})(-[0-9]+|\.etcd)?$", item.path)
-            )
-            folders = set()
-            for copy in named_copies:
-                # The scheduler can neither restart nor read an external member.
-                managed = copy.host.name in self._world.mesos.agents
-                if managed and isinstance(request, e.DeclareDeadAsked):
-                    self.reach.on_declared_dead(copy.host)
-                else:
-                    folders.add(sandbox_of(copy.path))
-            self._declared_gone |= {
-                item.data for item in stored if sandbox_of(item.path) in folders
-            }
+            self._write_off_members(request)
+
+    def _write_off_members(self, request: e.ReleaseAsked | e.DeclareDeadAsked) -> None:
+        """Stop counting the data of the members that the operator releases or declares dead.
+
+        If a member on a Mesos agent is declared dead, only its machine's outage is backdated.
+        """
+        stored = [
+            _StoredData(host, path, data)
+            for host in self._world.hosts.all()
+            for path, data in host.disk.all_contents().items()
+            if isinstance(data, DataDirectory)
+        ]
+        # The request also covers the other data in the member's sandbox.
+        name_pattern = "|".join(map(re.escape, request.members))
+        named_copies = (
+            item
+            for item in stored
+            if re.search(rf"(^|/)({name_pattern})(-[0-9]+|\.etcd)?$", item.path)
+        )
+        folders = set()
+        for copy in named_copies:
+            # The scheduler can neither restart nor read an external member.
+            managed = copy.host.name in self._world.mesos.agents
+            if managed and isinstance(request, e.DeclareDeadAsked):
+                self.reach.on_declared_dead(copy.host)
+            else:
+                folders.add(sandbox_of(copy.path))
+        self._declared_gone |= {item.data for item in stored if sandbox_of(item.path) in folders}
 
     def _detect_announcement(self, fact: f.Stepped) -> None:
         """Ask `/members`, as a client does, whether a newer cluster serves."""
@@ -245,10 +250,8 @@ class CopyWatch:
             return
         if token in self._launched_tokens:
             # Earlier tokens that no seed has used belong to abandoned bootstraps.
-            self._abandoned.update(
-                set(self._launched_tokens[: self._launched_tokens.index(token)])
-                - self._census_by_seed.keys()
-            )
+            earlier_tokens = self._launched_tokens[: self._launched_tokens.index(token)]
+            self._abandoned.update(set(earlier_tokens) - self._census_by_seed.keys())
         census = self._census_by_seed.get(token) or self.census()
         self._clusters.append(process.cluster_id)
         self._world.see(
@@ -304,7 +307,8 @@ class CopyWatch:
         )
         copy = self._as_copy(stored)
         others = (*self._durable_copies(), *(() if in_use else former))
-        self._destroyed += [stored] if needed else []
+        if needed:
+            self._destroyed.append(stored)
         self._world.see(
             f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
         )
@@ -312,7 +316,8 @@ class CopyWatch:
     def _others_are_a_quorum(self, data: DataDirectory) -> bool:
         """Return whether a quorum of the deleted `data`'s cluster still has its data on disk."""
         voters = self._members.voters(data.cluster_id)
-        return len(voters & self._data_by_member(data.cluster_id, ()).keys()) >= quorum(len(voters))
+        members_with_data = self._data_by_member(data.cluster_id, destroyed=()).keys()
+        return len(voters & members_with_data) >= quorum(len(voters))
 
     # What exists
 

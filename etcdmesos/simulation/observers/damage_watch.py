@@ -81,12 +81,12 @@ class DamageWatch:
     def split(self) -> bool:
         """Return whether the voters' data differs, and no majority has the same."""
         voters = self.voters() if self._last_reported else []
+        # Voters have the same data if they have the same corruptions (`flips`).
         group_sizes = Counter(voter.raft.state.flips for voter in voters)
         if len(group_sizes) < 2:
             return False
-        return not has_quorum(
-            max(group_sizes.values()), len(self._members.voters(voters[0].cluster_id))
-        )
+        voter_count = len(self._members.voters(voters[0].cluster_id))
+        return not has_quorum(max(group_sizes.values()), voter_count)
 
     def alarm_raised(self) -> bool:
         """Return whether a CORRUPT alarm is raised, and the scheduler may compare data hashes."""
@@ -106,7 +106,8 @@ class DamageWatch:
 
     def voters(self) -> list[EtcdProcess]:
         """Return the running voters of the newest cluster that has a leader."""
-        cluster = int(self._world.observer.copies.served()[0] or "0", 16)
+        cluster_hex, _keys = self._world.observer.copies.served()
+        cluster = int(cluster_hex or "0", 16)
         members = (p for p in self._world.etcd.processes if p.ready and p.cluster_id == cluster)
         return [member for member in members if member.member_id in self._members.voters(cluster)]
 

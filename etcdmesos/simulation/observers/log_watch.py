@@ -132,15 +132,11 @@ class LogWatch:
         self._suspect = [part for part in parts if part.cluster_id in damaged]
         for part in self._suspect:
             stored = (file.segment for file in self._storage.segments.stored())
-            after = min(
-                [
-                    part.after,
-                    *(segment.extent.after for segment in stored if self._is_suspect(segment)),
-                ]
-            )
+            starts = (segment.extent.after for segment in stored if self._is_suspect(segment))
+            last_trusted_revision = min([part.after, *starts])
             # Stop expecting the writes from the first suspect revision onwards.
             for revision, key in self._history[part.cluster_id].items():
-                if revision > after:
+                if revision > last_trusted_revision:
                     self._delivered.pop(key, None)
 
     def _is_suspect(self, segment: Segment) -> bool:
@@ -168,6 +164,9 @@ class LogWatch:
         manifest = next((m for m in self._storage.manifests() if m.name == backup), None)
         history = self._history[segment.cluster_id]
         written = keys_by_revision(segment.revisions)
+        committed = {number: history[number] for number in written if number in history}
+        # The scheduler cannot know yet that a write came from a corrupt member, so accept those.
+        committed |= dict(self.misread & written.items())
         self._arrived.append(segment)
         for key in written.values():
             self._only_in_memory.pop(key, None)
@@ -178,8 +177,7 @@ class LogWatch:
                 backup_cluster=manifest.cluster_id if manifest is not None else "",
                 cluster=segment.cluster_id,
                 written=written,
-                committed={number: history[number] for number in written if number in history}
-                | dict(self.misread & written.items()),
+                committed=committed,
                 now=self._world.clock.now,
                 calm_since=self.calm_since(),
             )
@@ -233,7 +231,9 @@ class LogWatch:
         """
         port = self._world.scheduler.change_log if in_memory else None
         recent = port.following.recent() if port is not None else None
-        segments = [*(self._readable_segments() if stored else ()), *([recent] if recent else ())]
+        segments = self._readable_segments() if stored else []
+        if recent:
+            segments.append(recent)
         revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)
         revision = max(revision, self._first_revision.get(cluster, 0))
         return keys.union(writes_following(revision, segments, cluster).values())
@@ -257,9 +257,8 @@ class LogWatch:
 
         `built` is the snapshot with the change log applied, or None if the backup is used as is.
         """
-        if not self._world.initial_settings.change_log_interval or isinstance(
-            answer, BackupDamaged
-        ):
+        has_change_log = bool(self._world.initial_settings.change_log_interval)
+        if not has_change_log or isinstance(answer, BackupDamaged):
             return
         point = answer.point
         source = command.source
@@ -270,6 +269,10 @@ class LogWatch:
         history = self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
         to_the_end = source.at == END or (source.at is None and source.newest and command.with_log)
+        logged: dict[int, str] = {}
+        if to_the_end and not base.leftover:
+            segments = self._readable_segments()
+            logged = writes_following(base_snapshot.revision, segments, base.cluster_id)
         self._world.see(
             f.SnapshotBuilt(
                 backup=base.name,
@@ -285,11 +288,7 @@ class LogWatch:
                 delivered_at=self._known_delivery_times(),
                 closed=point.closed,
                 late=frozenset(self._late),
-                logged=writes_following(
-                    base_snapshot.revision, self._readable_segments(), base.cluster_id
-                )
-                if to_the_end and not base.leftover
-                else {},
+                logged=logged,
             )
         )
 
@@ -325,12 +324,14 @@ class LogWatch:
         if state.users and not world.has_etcd_user:
             return None
         newest = self._newest_backup()
-        saved = newest[1].state if newest is not None else None
+        saved_auth = None
+        if newest is not None:
+            _manifest, snapshot = newest
+            saved_auth = (snapshot.state.users_revision, snapshot.state.users)
         return f.LogAtRest(
             served=frozenset(state.keys),
             restorable=frozenset(self._restorable_keys(self._storage.segments.stored())),
-            has_users=saved is not None
-            and (saved.users_revision, saved.users) == (state.users_revision, state.users),
+            has_users=saved_auth == (state.users_revision, state.users),
             now=world.clock.now,
             healed_at=world.healed_at,
         )

@@ -69,9 +69,11 @@ class MemberWatch:
             and p.raft.leadership is not None
         ]
         start = highest_possible_start(index)
-        if leader_commits and (index - start) * 100 >= READY_PERCENT * (
-            max(leader_commits) - start
-        ):
+        if not leader_commits:
+            return
+        applied_entries = index - start
+        committed_entries = max(leader_commits) - start
+        if applied_entries * 100 >= READY_PERCENT * committed_entries:
             self._caught_up.add(member_id)
             self._world.see(f.LearnerCaughtUp(member=hexadecimal(member_id)))
 

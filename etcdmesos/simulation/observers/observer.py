@@ -171,6 +171,7 @@ class Observer:
             elif isinstance(command, SendUpdate):
                 update = command.update
                 self._world.say(f"executor {task_id}", f"says {update.state} {update.message}")
+                down_reason = json.loads(update.data or "{}").get(DOWN)
                 self._world.see(
                     f.UpdateSent(
                         executor=task_id,
@@ -178,8 +179,7 @@ class Observer:
                         state=update.state,
                         terminal=update.last,
                         serving=view.served,
-                        failing=json.loads(update.data or "{}").get(DOWN)
-                        not in (None, Down.DISK_FULL.value),
+                        failing=down_reason not in (None, Down.DISK_FULL.value),
                     )
                 )
 
@@ -294,10 +294,8 @@ class Observer:
         self._members.on_entry_applied(process, index, entry)
         self.damage.update(process)
         is_leader = process.raft.leadership is not None
-        if (
-            is_leader
-            and self._generations.get(token, self._newest_generation) < self._newest_generation
-        ):
+        generation = self._generations.get(token, self._newest_generation)
+        if is_leader and generation < self._newest_generation:
             by_hand = bool(self._world.operator.changed)
             self._world.see(f.Committed(token=token, by_hand=by_hand))
 
@@ -440,8 +438,8 @@ class Observer:
             ),
             unsaid=self._undelivered_updates(),
             data=self._data_fingerprints(),
-            sound=not lost_majority
-            or self._has_usable_survivor(record, alive),  # only a reseed needs a survivor
+            # Only a reseed needs a survivor.
+            sound=not lost_majority or self._has_usable_survivor(record, alive),
             operator=world.options.operator,
             restorable=world.operator.can_restore(),
             restored_on_demand=world.options.restore_answered,

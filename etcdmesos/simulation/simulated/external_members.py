@@ -133,9 +133,8 @@ class ExternalMembers:
         """Restart the member after a backoff, even if removed: its supervisor cannot tell."""
         member = self._members[name]
         member.restarts += 1
-        wait = self._random.uniform(*RESTART_DELAY_SECONDS) * min(
-            member.restarts, MAX_BACKOFF_FACTOR
-        )
+        backoff_factor = min(member.restarts, MAX_BACKOFF_FACTOR)
+        wait = self._random.uniform(*RESTART_DELAY_SECONDS) * backoff_factor
         self._world.clock.call_after(wait, self._start, name)
 
     # The operator's requests to the scheduler

@@ -126,11 +126,9 @@ class Workload:
             candidates = listening if world.options.static_clients else []
             return self._random.choice(candidates) if candidates else ""
         url = self._announced[world.random.randrange(len(self._announced))]
-        return (
-            self._random.choice(stale_urls)
-            if stale_urls and self._random.random() < STALE_WRITE_SHARE
-            else url
-        )
+        if stale_urls and self._random.random() < STALE_WRITE_SHARE:
+            return self._random.choice(stale_urls)
+        return url
 
     def _refresh_members(self) -> None:
         """Ask the scheduler for the members that serve, if one answers."""
@@ -347,12 +345,10 @@ class Operator:
         leader = next(
             (process for process in processes if process.raft.leadership is not None), None
         )
-        known = {process.options.name for process in processes} | {
-            m.name for m in model.record.members
-        }
-        listed = (
-            model.membership.member_list.members if model.membership.member_list is not None else ()
-        )
+        known = {process.options.name for process in processes}
+        known |= {member.name for member in model.record.members}
+        member_list = model.membership.member_list
+        listed = member_list.members if member_list is not None else ()
         entry = next(
             (member for member in listed if member.name and member.name not in known), None
         )
@@ -423,7 +419,9 @@ class Operator:
         repository = BackupRepository(
             SimulatedTarget(storage, CLIENT_ENDPOINT), CLUSTER, lambda: storage.unix_time
         )
-        return check_and_rebuild(world, world.observer.log.latest_backup_check(at), repository)[0]
+        command = world.observer.log.latest_backup_check(at)
+        result, _snapshot = check_and_rebuild(world, command, repository)
+        return result
 
     def close(self) -> None:
         """Send `POST /close`, which makes the cluster read-only."""

@@ -378,4 +378,5 @@ class RestorePort(_TargetPort):
             if isinstance(answer := self._check(check), BackupDamaged):
                 raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
         assert self._rebuilt is not None
-        return evolve(self._rebuilt[0], closed=point.closed), self._rebuilt[1]
+        rebuilt_point, snapshot = self._rebuilt
+        return evolve(rebuilt_point, closed=point.closed), snapshot

@@ -320,7 +320,8 @@ class Storage:
         existed = self._files.pop(file, None) is not None
         # Report a backup only once, although both its manifest and its snapshot are deleted.
         if existed and name and name not in self._removed:
-            self._removed |= {name} if committed else set()
+            if committed:
+                self._removed.add(name)
             self.watcher.on_backup_removed(
                 BackupRemoved(
                     name=name,

@@ -204,7 +204,7 @@ class UploadPort:
             return "it took too long altogether"
         if upload.idle_seconds >= command.idle_seconds:
             return "the target takes no more"
-        if storage.bare:
+        if storage.bare:  # the target's file system is unmounted
             return "no such file or directory"
         if storage.refusing:
             return "the target refuses it with 503"

@@ -84,8 +84,10 @@ class Watch:
             return EtcdMesosError("the member belongs to another cluster")
         if process.member_id in process.raft.state.learners:
             return EtcdMesosError("the member is a learner")
-        refused = process.raft.state.users and not self._world.has_etcd_user
-        return EtcdMesosError("etcdserver: user name is empty") if refused else None
+        auth_enabled = process.raft.state.users
+        if auth_enabled and not self._world.has_etcd_user:
+            return EtcdMesosError("etcdserver: user name is empty")
+        return None
 
     def look(self) -> tuple[int, Users]:
         """Return the member's revision and auth state.

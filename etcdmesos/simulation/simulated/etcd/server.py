@@ -47,6 +47,11 @@ class Request(NamedTuple):
     certificate: bool = True
     """Whether the client has a certificate that the peer URL accepts."""
 
+    @property
+    def is_serializable_get(self) -> bool:
+        """Whether this is a local read.  A get's arguments are (key, serializable)."""
+        return self.call == "get" and bool(self.arguments[1])
+
 
 class _BlockedProposal(NamedTuple):
     """A proposal that waits for a leader."""
@@ -135,7 +140,8 @@ class Server:
         if self._process.member_id in state.learners and not self._learner_serves(request):
             self.answer(exchange, members.NOT_FOR_LEARNERS)
             return
-        if state.users and not request.user and not self._allowed_without_login(request):
+        lacks_login = state.users and not request.user
+        if lacks_login and not self._allowed_without_login(request):
             self._deny_access(request, exchange)
             return
         if exchange.deadline - self._process.clock.now > REQUEST_SECONDS:
@@ -151,7 +157,7 @@ class Server:
         if request.call == "snapshot":
             return self._process.world.version_of(self._process).learner_gives_snapshots
         is_status = request.call in ("status", "told_health")
-        return is_status or (request.call == "get" and request.arguments[1])
+        return is_status or request.is_serializable_get
 
     def _allowed_without_login(self, request: Request) -> bool:
         """Return whether `request` is served without a login while auth is enabled."""
@@ -165,8 +171,8 @@ class Server:
         return request.call in _OPEN_CALLS_IN_OLD_VERSIONS and not needs_login
 
     def _deny_access(self, request: Request, exchange: Exchange) -> None:
-        """Reject a request that lacks a login.  A get's second argument means "serializable"."""
-        if request.call == "get" and not request.arguments[1]:
+        """Reject a request that lacks a login."""
+        if request.call == "get" and not request.is_serializable_get:
             # A linearizable read checks the user only after it has its read index.
             self.linearizable_read(exchange, lambda: members.NO_USER)
         else:

@@ -201,9 +201,9 @@ class State:
             self.alarms[member, alarm] = None
         elif action == "deactivate":
             matching = tuple(
-                active
-                for active in self.alarms
-                if member in (0, active[0]) and alarm in ("", active[1])
+                (member_id, name)
+                for member_id, name in self.alarms
+                if member in (0, member_id) and alarm in ("", name)
             )
             for active in matching:
                 del self.alarms[active]

@@ -162,9 +162,8 @@ class Agent(agent.Agent):
         Without a master it is lost; remember if it reported an executor's exit, whose resources the
         master may then withhold.
         """
-        self._disk.has_unreported_exit |= self.master is None and isinstance(
-            message, ExitedExecutor
-        )
+        if self.master is None and isinstance(message, ExitedExecutor):
+            self._disk.has_unreported_exit = True
         super().send_to_master(message)
 
     def browse(self, sandbox: str) -> tuple[str, ...] | None:
@@ -265,7 +264,8 @@ class _Machine:
     def _finish_fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
         """Report the fetch as successful, unless an injected launch failure is pending."""
         fails = executor.phase == "registering" and self._disk.launches_to_fail > 0
-        self._disk.launches_to_fail -= fails
+        if fails:
+            self._disk.launches_to_fail -= 1
         done(not fails)
 
     def start(self, executor: Executor) -> bool:

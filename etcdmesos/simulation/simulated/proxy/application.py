@@ -45,8 +45,9 @@ class Application:
         """
         cluster = self._expected_cluster()
         served = self.last_served
-        recent = served is not None and served.now >= self._world.healed_at
-        return bool(cluster) and not (served and recent and served.cluster == cluster)
+        if not cluster:
+            return False
+        return served is None or served.now < self._world.healed_at or served.cluster != cluster
 
     def _write(self) -> None:
         """Write a key through the proxy, report a success to the checks, and schedule the next."""

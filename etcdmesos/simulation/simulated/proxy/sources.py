@@ -130,9 +130,8 @@ class SimulatedSources:
         """Return the leader through which `member` can complete a linearizable read, if any."""
         clients = self._world.observer.clients
         for leader in filter(clients.can_commit, member.world.processes):
-            if leader.member_id == member.raft.leader and member in clients.connected_voters(
-                leader
-            ):
+            is_followed = leader.member_id == member.raft.leader
+            if is_followed and member in clients.connected_voters(leader):
                 return leader
         return None
 

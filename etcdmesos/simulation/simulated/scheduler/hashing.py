@@ -47,9 +47,8 @@ class Hashing:
         if remaining := command.members[len(hashes) + len(failures) :]:
             self._request_hash(remaining[0], MAX_TRIES)
         else:
-            self._read_statuses(
-                2 * [member for member in command.members if member.member in hashes]
-            )
+            hashed = [member for member in command.members if member.member in hashes]
+            self._read_statuses(hashed + hashed)
 
     def _read_statuses(self, remaining: list[HashData]) -> None:
         """Ask each member in `remaining` for its status in turn, then post the result."""
@@ -101,8 +100,10 @@ class Hashing:
                 )
                 return
             self._failures[member.member] = str(answer)
-        elif answer[0] != self._command.cluster_id:
-            self._failures[member.member] = "another cluster answers at this address"
         else:
-            self._hashes[member.member] = answer[1]
+            cluster_id, data_hash = answer
+            if cluster_id == self._command.cluster_id:
+                self._hashes[member.member] = data_hash
+            else:
+                self._failures[member.member] = "another cluster answers at this address"
         self.hash_next_member()

@@ -248,6 +248,7 @@ class Election:
                     return None
                 return znode.data.decode()
             case rules.JoinQueue():
-                create = Create(f"{self._path}/{self._name}-", self._name.encode(), True, True)
+                prefix = f"{self._path}/{self._name}-"
+                create = Create(prefix, self._name.encode(), ephemeral=True, sequence=True)
                 yield Call(Transaction((create,)), self._client.request_timeout)
                 return None
