@@ -81,10 +81,10 @@ def parse_moment(
         if len(text) > 19 or not 0 < int(text) <= _LARGEST_REVISION:
             raise ValueError(f"there is no revision {text:.40}: the first one is 1")
         return ParsedMoment(moment=Moment(revision=int(text)))
-    if (match := _AGO.fullmatch(text)) and (
-        seconds := _parse_duration(match[1] or match[2])
-    ) is not None:
-        return _from_unix_time(f"-{match[1] or match[2]}", now - seconds, "before now")
+    if match := _AGO.fullmatch(text):
+        duration = match[1] or match[2]
+        if (seconds := _parse_duration(duration)) is not None:
+            return _from_unix_time(f"-{duration}", now - seconds, "before now")
     if match := _UNIX_TIME.fullmatch(text):
         return _from_unix_time(text, float(match[1]), "as a Unix time")
     if match := _TIME.fullmatch(text) or _TIME.fullmatch(standard_form(text, local=zone is None)):

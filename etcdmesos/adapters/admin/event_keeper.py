@@ -151,7 +151,9 @@ class StoredEvents:
         assert self._pieces is not None
         data = b"".join(self._lines.values())
         self._store.write(self._open_piece, data)
-        self._pieces[self._open_piece] = _Piece(len(data), self._last_event_time, False)
+        self._pieces[self._open_piece] = _Piece(
+            len(data), self._last_event_time, only_commands=False
+        )
         self._unwritten = False
         if self._continued_piece:
             self._remove(self._continued_piece)
@@ -171,10 +173,8 @@ class StoredEvents:
             names = list(pieces)
             spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
             oldest = names[len(spared)]  # the open piece is the last, and is never spared
-            if (
-                oldest == self._open_piece
-                or sum(pieces[name].size for name in spared) > MAX_TOTAL_BYTES // 2
-            ):
+            spared_bytes = sum(pieces[name].size for name in spared)
+            if oldest == self._open_piece or spared_bytes > MAX_TOTAL_BYTES // 2:
                 self._remove(names[0])
             elif spared and pieces[spared[-1]].size < PIECE_BYTES:
                 # Add the oldest piece's commands to the last spared piece, which has room.
@@ -252,10 +252,11 @@ class EventKeeper:
         counts_due = 0.0
         while not closing:
             closing = self._closed.is_set()  # if so, save one last time
-            if counts := closing or time.monotonic() >= counts_due:
+            save_counts = closing or time.monotonic() >= counts_due
+            if save_counts:
                 counts_due = time.monotonic() + COUNTS_WRITE_INTERVAL
             try:
-                stored.save(counts=counts)
+                stored.save(counts=save_counts)
                 last_error = ""
             except StoreUnavailable as error:
                 if not last_error:

@@ -165,9 +165,10 @@ class EventLog:
                 )
                 series.seen_at = now
                 self._series[key] = series
-                if due := now - series.logged_at >= LOG_AGAIN_SECONDS:
+                log_again = now - series.logged_at >= LOG_AGAIN_SECONDS
+                if log_again:
                     series.logged_at = now
-                return due
+                return log_again
             entry = Entry(
                 id=next(self._numbers),
                 origin=self.origin,
@@ -205,11 +206,12 @@ class EventLog:
                 series.superseded = True
 
     def _evict(self) -> None:
-        """Drop the oldest entries above KEPT.  Spare operators' commands until they fill half."""
+        """Drop the oldest excess entries.  Spare operators' commands until they fill half."""
         while len(self._entries) > KEPT:
             older_half = itertools.islice(self._entries.values(), KEPT // 2 + 1)
-            others = (entry.global_id for entry in older_half if not entry.is_command)
-            del self._entries[next(others, None) or next(iter(self._entries))]
+            non_commands = (entry.global_id for entry in older_half if not entry.is_command)
+            oldest_id = next(iter(self._entries))
+            del self._entries[next(non_commands, oldest_id)]
 
     def merge_stored(self, stored: Iterable[Entry]) -> None:
         """Add the stored entries of other schedulers, unless this log already has them.
@@ -237,7 +239,7 @@ class EventLog:
         return self._last_position
 
     def _track_order(self, entry: Entry) -> None:
-        """Update `_orders`, the operators' unfinished requests, if `entry` starts or ends one."""
+        """Update the operators' unfinished requests (orders), if `entry` starts or ends one."""
         about = entry.event.about
         if "ended" in about:
             self._orders.pop(str(about["ended"]), None)
@@ -256,6 +258,7 @@ class EventLog:
         """
 
         def find() -> str | None:
+            """Return the ID under which this process has logged request `number`, or None."""
             own = (e for e in reversed(self._entries.values()) if e.origin == self.origin)
             ids = (str(entry.event.about.get("order", "")) for entry in own)
             return next((order_id for order_id in ids if order_id.endswith(f".{number}")), None)
@@ -300,9 +303,8 @@ class EventLog:
         with self._lock:
             if position == self._last_position:  # the usual case
                 return [], position
-            return [
-                e for e in self._entries.values() if e.last_position > position
-            ], self._last_position
+            changed = [entry for entry in self._entries.values() if entry.last_position > position]
+            return changed, self._last_position
 
     def counts(self) -> Mapping[HistoryKind, int]:
         """Return the number of events of each kind that this process has added."""

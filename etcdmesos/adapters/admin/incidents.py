@@ -123,9 +123,9 @@ def _add_lost_writes(summaries: list[dict[str, Any]], events: Sequence[Event]) -
             earlier = (
                 incident for incident in summaries if incident["started_at"] <= iso(_time(event))
             )
-            for incident in [incident for incident in earlier if incident["data_lost"]][-1:]:
-                if event["text"] not in incident["data"]:
-                    incident["data"] += f"  {event['text']}."
+            with_loss = [incident for incident in earlier if incident["data_lost"]]
+            if with_loss and event["text"] not in with_loss[-1]["data"]:
+                with_loss[-1]["data"] += f"  {event['text']}."
 
 
 def _report(incident: Mapping[str, Any], cluster: str) -> str:

@@ -186,10 +186,9 @@ class Series:
         """Store `interval` under its sequence `number`, and drop those too far from it in time."""
         self._intervals[number] = interval
         # Also delete future intervals, which exist if the clock was turned back.
-        for old in [
-            other for other in self._intervals if abs(number - other) >= self.max_intervals
-        ]:
-            del self._intervals[old]
+        for other in list(self._intervals):
+            if abs(number - other) >= self.max_intervals:
+                del self._intervals[other]
 
     def load(self, since: float, stored: Mapping[str, Any]) -> None:
         """Load the output of `to_json`, which starts at the Unix time `since`.  Call this before
@@ -292,7 +291,9 @@ class LoadMonitor:
                 response = send_request(
                     member.client_url, "/metrics", deadline, tls_identity=self._tls_identity
                 )
-                reading = Reading.parse(response.body.decode(errors="replace"), self._snapshot()[1])
+                text = response.body.decode(errors="replace")
+                _, read_at = self._snapshot()
+                reading = Reading.parse(text, read_at)
             except (GatewayError, BadUsage, ValueError):
                 continue  # the probes report why the member does not answer
             self._last_readings[task] = reading

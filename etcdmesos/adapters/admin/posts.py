@@ -88,10 +88,10 @@ async def submit_request(
     _refuse_if_standing_by(snapshot)
     name = authenticate(request, tokens)
     params = await _read_json_body(request)
-    if kind is RestoreAsked and (
-        message := await run_in_threadpool(_missing_file_error, params, snapshot()[0])
-    ):
-        raise Refused(409, message)
+    if kind is RestoreAsked:
+        model, _now = snapshot()
+        if message := await run_in_threadpool(_missing_file_error, params, model):
+            raise Refused(409, message)
     try:
         answer = await run_in_threadpool(operator.ask, kind, params, name)
     except BadUsage as error:
@@ -100,10 +100,8 @@ async def submit_request(
         message = f"no answer within {ANSWER_SECONDS:g} s: check /stats for the result"
         raise Refused(504, message) from None
     if "source" in params:
-        params = {
-            **params,
-            "source": redact_source(str(params["source"])),
-        }  # it may have a password
+        # The source may contain a password, which must not be logged.
+        params = {**params, "source": redact_source(str(params["source"]))}
     log.warning(
         "operator request",
         extra={

@@ -281,7 +281,8 @@ def admin_app(
         return Text(logs.text(request, snapshot, tokens), headers=HEADERS)
 
     def dashboard(_: Request) -> Response:
-        entries = [entry.to_json() for entry in events.since(None)[0][-EVENTS_SHOWN:]]
+        all_entries, _position = events.since(None)
+        entries = [entry.to_json() for entry in all_entries[-EVENTS_SHOWN:]]
         model, now = snapshot()
         summary = report.stats(model, now, proxies.current())
         return page_response({**summary, "verdict": verdict(model, now)}, entries)

@@ -71,7 +71,8 @@ def v1_app(
 
     def get_incidents(_: Request) -> Response:
         model, now = snapshot()
-        all_events = [entry.to_v1_json() for entry in events.since(None)[0]]
+        entries, _position = events.since(None)
+        all_events = [entry.to_v1_json() for entry in entries]
         summaries = incidents(all_events, model.record, model.settings.wall_clock + now)
         return Json({"incidents": summaries})
 
@@ -193,7 +194,8 @@ def _order_response(request: Request, events: EventLog, snapshot: Snapshot) -> R
     """Serve the state of an operator's request (order).  Raises Refused if its ID is unknown."""
     order_id = request.path_params["id"]
     if state_and_result := events.order_state(order_id):
-        return Json({"state": state_and_result[0], "result": state_and_result[1]})
+        state, result = state_and_result
+        return Json({"state": state, "result": result})
     model, _ = snapshot()
     if model.may_change_record and order_id.startswith(f"{model.record.epoch}."):
         # The ID has this scheduler's epoch.  It forgets its own requests only after they end.

@@ -130,13 +130,8 @@ class CatalogueReader:
         It is stale if it lacks more than a few files, or has one that is unreadable now.
         """
         cache = self._cache
-        newest = set(
-            self._metadata_files(
-                _newest_per_framework(
-                    _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed))
-                )
-            )
-        )
+        backups = _sorted_newest_first(_backups_with(MANIFEST_SUFFIX, self.listed))
+        newest = set(self._metadata_files(_newest_per_framework(backups)))
         # Leave out the newest backups' files, and the results of drills that found a fault.
         files = {
             name: content
@@ -144,9 +139,8 @@ class CatalogueReader:
             if name not in newest and (isinstance(decoded, Manifest) or decoded.flawless)
         }
         indexed = cache.indexed if index.INDEX in self.listed else frozenset()
-        if len(files.keys() - indexed) > MAX_UNINDEXED_FILES or not indexed.isdisjoint(
-            cache.unreadable
-        ):
+        lacks_many_files = len(files.keys() - indexed) > MAX_UNINDEXED_FILES
+        if lacks_many_files or not indexed.isdisjoint(cache.unreadable):
             try:
                 self._target.write(index.INDEX, index.encode(files))
                 cache.indexed = frozenset(files)
@@ -169,12 +163,10 @@ class CatalogueReader:
             to_reread.update(self._metadata_files(_newest_per_framework(in_order)))
         else:
             to_reread.update(name + MANIFEST_SUFFIX for name in only.manifests)
-        known |= self._from_index(
-            [file for file in wanted if not (file in known or file in to_reread)]
-        )
-        known |= self._from_target(
-            [file for file in wanted if file in to_reread or file not in known]
-        )
+        uncached = [file for file in wanted if not (file in known or file in to_reread)]
+        known |= self._from_index(uncached)
+        to_download = [file for file in wanted if file in to_reread or file not in known]
+        known |= self._from_target(to_download)
         results = [(file, known[file]) for file in wanted]
         return (
             {file: result for file, result in results if isinstance(result, _File)},
@@ -189,18 +181,18 @@ class CatalogueReader:
     def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
         """Return the errors of unavailable snapshots, by file name.
 
-        Those that `only` names or that are due for a retry are opened.  Other errors are cached.
+        Those in `only`, and those due for a retry, are opened.  Other errors are cached.
         """
         cached_errors = self._cache.unreadable
-        to_open = self._files_to_retry(only) | {
-            name + SNAPSHOT_SUFFIX for name in (only.snapshots if only else ())
-        }
+        to_open = self._files_to_retry(only)
+        if only:
+            to_open.update(name + SNAPSHOT_SUFFIX for name in only.snapshots)
+        candidates = self.listed & {*cached_errors, *to_open}
         errors = {}
-        for name in sorted(
-            _backups_with(SNAPSHOT_SUFFIX, self.listed & {*cached_errors, *to_open})
-        ):
+        for name in sorted(_backups_with(SNAPSHOT_SUFFIX, candidates)):
             file = name + SNAPSHOT_SUFFIX
-            if error := self._try_open(file) if file in to_open else cached_errors[file]:
+            error = self._try_open(file) if file in to_open else cached_errors[file]
+            if error:
                 errors[file] = error
         return errors
 

@@ -45,10 +45,10 @@ class _SegmentListings:
 
     def usable(self, folder: str) -> Sequence[Extent]:
         """Return the folder's segments, except those known to be missing or damaged."""
-        listed, unusable = self.listed(folder), self._unusable
-        return (
-            [e for e in listed if segment_path(folder, e) not in unusable] if unusable else listed
-        )
+        listed = self.listed(folder)
+        if not self._unusable:
+            return listed
+        return [extent for extent in listed if segment_path(folder, extent) not in self._unusable]
 
     def runs(self, folders: Collection[str]) -> dict[str, tuple[Extent, ...]]:
         """Return the usable segments of each folder, merged into contiguous ranges."""
@@ -104,11 +104,11 @@ class Checker:
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
         # If listings may name deleted files, open some segments to see that they still exist.
-        for folder in folders if self._lists_deleted else ():
-            for extent in round_robin(
-                listings.listed(folder), self._round, SEGMENTS_OPENED_PER_CHECK
-            ):
-                self._read_segment_start(folder, extent)
+        if self._lists_deleted:
+            for folder in folders:
+                extents = listings.listed(folder)
+                for extent in round_robin(extents, self._round, SEGMENTS_OPENED_PER_CHECK):
+                    self._read_segment_start(folder, extent)
         fault = self._find_fault(command, catalogue, listings)
         self._round += 1
         return RestorableChecked(catalogue=catalogue, logs=listings.runs(folders), fault=fault)

@@ -74,11 +74,8 @@ def rebuild(
                 clock_stepped=plan.time_uncertain,
             )
             revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
-            if (
-                revision == facts.revision
-                and users_snapshot is None
-                and not (alarms and plan.exact)
-            ):
+            must_drop_alarms = alarms and plan.exact
+            if revision == facts.revision and users_snapshot is None and not must_drop_alarms:
                 # The backup needs no change.
                 fetched.replace(path)
                 return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, doubts=doubts)
@@ -148,7 +145,8 @@ def _needs_other_users(plan: Plan, facts: Facts) -> bool:
     users = plan.users
     if users is None or not users.differs_from(facts.users):
         return False
-    log_is_newer = plan.revision > facts.revision and not 0 < users.revision < facts.users.revision
+    snapshot_has_newer_users = 0 < users.revision < facts.users.revision
+    log_is_newer = plan.revision > facts.revision and not snapshot_has_newer_users
     return plan.exact or plan.closed or log_is_newer
 
 

@@ -199,11 +199,10 @@ class BackupRepository:
         The manifest goes first and the snapshot last.  An interrupted deletion thus looks like an
         unfinished backup, which is deleted later.
         """
-        for suffix in (
-            names.MANIFEST_SUFFIX,
-            *([DRILL_SUFFIX] if name + DRILL_SUFFIX in self._reader.listed else []),
-        ):
-            self._target.delete(name + suffix)
+        has_drill_result = name + DRILL_SUFFIX in self._reader.listed
+        self._target.delete(name + names.MANIFEST_SUFFIX)
+        if has_drill_result:
+            self._target.delete(name + DRILL_SUFFIX)
         self.log.delete(name)
         self._target.delete(name + names.SNAPSHOT_SUFFIX)
 

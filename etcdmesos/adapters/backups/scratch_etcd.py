@@ -172,9 +172,10 @@ def _auth_revision(url: str) -> int | None:
                 metrics = response.read()
     except OSError:
         return None
+    if not metrics:
+        return None
     match = re.search(rb"^etcd_debugging_auth_revision (\S+)", metrics, re.MULTILINE)
-    # A response without this metric counts as revision 0, and an empty one as no response.
-    return int(float(match[1])) if match else 0 if metrics else None
+    return int(float(match[1])) if match else 0
 
 
 def _wait_for_revision(hasher: Hasher, pause: Callable[[], None]) -> int:

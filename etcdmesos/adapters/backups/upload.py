@@ -232,12 +232,11 @@ class _PartUploader:
             if response.status in (200, 201, 204):
                 response.body(_MAX_RESPONSE_BYTES)
                 return response.headers.get("etag", "")
-            reason = error_message(response.body(_MAX_RESPONSE_BYTES)) or advice_for_status(
-                response.status
-            )
-            message = f"the target rejected the upload with {response.status}" + (
-                f" ({reason})" if reason else ""
-            )
+            error_body = response.body(_MAX_RESPONSE_BYTES)
+            reason = error_message(error_body) or advice_for_status(response.status)
+            message = f"the target rejected the upload with {response.status}"
+            if reason:
+                message += f" ({reason})"
             raise (_Busy if is_retryable(response.status, reason) else UploadFailed)(message)
 
     def _blocks(self, part: IO[bytes]) -> Iterator[bytes]:

@@ -65,4 +65,5 @@ def _subject(authority: bytes) -> str:
 
 
 def _expires_at(certificate: bytes) -> float:
-    return min(validity(certificate)[1], NO_EXPIRY)
+    _, not_after = validity(certificate)
+    return min(not_after, NO_EXPIRY)

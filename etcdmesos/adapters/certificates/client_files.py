@@ -92,11 +92,8 @@ class ClientFiles:
             identity = self._read()
         except BadUsage as error:
             raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
-        if (
-            identity != self._last_usable
-            and identity.certificate
-            and (user := common_name(identity))
-        ):
+        has_changed = identity != self._last_usable
+        if has_changed and identity.certificate and (user := common_name(identity)):
             raise BadUsage(
                 f"{self.cert_file}: names the etcd user {user}, which the proxy does not "
                 "support: create a certificate without -as-user"

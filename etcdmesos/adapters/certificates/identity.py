@@ -253,14 +253,14 @@ def validity(certificates: bytes) -> tuple[float, float]:
     match = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(first + end))
     if match is None:
         return 0.0, math.inf
-    # A UTCTime has 13 characters and a two-digit year.  A GeneralizedTime has a four-digit year.
-    since, until = (
-        datetime.strptime(
-            f"{date.decode()}+0000", f"%{'y' if len(date) == 13 else 'Y'}%m%d%H%M%SZ%z"
-        )
-        for date in match.groups()
-    )
-    return since.timestamp(), until.timestamp()
+    not_before, not_after = match.groups()
+    return _parse_asn1_time(not_before), _parse_asn1_time(not_after)
+
+
+def _parse_asn1_time(date: bytes) -> float:
+    """Convert a UTCTime (two-digit year) or a GeneralizedTime (four digits) to a Unix time."""
+    year = "%y" if len(date) == len("YYMMDDhhmmssZ") else "%Y"
+    return datetime.strptime(f"{date.decode()}+0000", f"{year}%m%d%H%M%SZ%z").timestamp()
 
 
 def _describe_load_error(error: Exception, authorities: str, certificate: str, key: str) -> str:

@@ -61,9 +61,8 @@ class Finder:
             statuses = list(pool.map(self._status_or_error, client_urls))
             listing, version = self._list_members(client_urls, statuses)
             if any(isinstance(status, GatewayError) and status.lacks_access for status in statuses):
-                statuses = list(
-                    pool.map(self._status_or_error, client_urls)
-                )  # the user has logged in now
+                # Listing the members has logged the user in, so try again.
+                statuses = list(pool.map(self._status_or_error, client_urls))
             url_by_id = {
                 status.member_id: url
                 for url, status in zip(client_urls, statuses, strict=True)
@@ -129,7 +128,7 @@ class Finder:
             return ""
 
         def needs_token(token: str) -> None:
-            # This error forces a login.
+            """Reject an empty token as etcd would, which makes `call_with_token` log in."""
             if not token:
                 raise GatewayError(Outcome.REFUSED, NO_USER_ERROR)
 
@@ -151,7 +150,8 @@ class Finder:
         )
         failure = "it advertises no client URL"
         # Many members advertise http://localhost:2379, so prefer the operator's URL.
-        for url in [url_by_id[entry.id]] if entry.id in url_by_id else entry.client_urls:
+        urls = (url_by_id[entry.id],) if entry.id in url_by_id else entry.client_urls
+        for url in urls:
             status = self._status_or_error(url)
             if isinstance(status, MemberHealth) and status.member_id == entry.id:
                 member = self._with_settings(evolve(member, health=status, client_url=url))

@@ -56,7 +56,7 @@ FUTURE_REVISION = 2**63 - 1
 """A request for the hash of this revision shows whether etcd needs a user, and is not logged."""
 
 _ID_MAX = 2**64 - 1
-_ALARM = re.compile(r"(?:\bmemberID:(\d+) +)?\balarm:(\w+)")
+_ALARM = re.compile(r"(?:\bmemberID:(?P<member>\d+) +)?\balarm:(?P<kind>\w+)")
 
 # The gRPC status codes with which etcd rejects a request without changing anything.
 _NOTHING_CHANGED_CODES = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
@@ -184,9 +184,9 @@ class Gateway:
         the quorum.  Raises GatewayError.
         """
         access_error = self._hashkv_access_error(deadline)
-        if not access_error or not has_linearizable_member_list(
-            self._version("etcdserver", deadline)
-        ):
+        if not access_error:
+            return None
+        if not has_linearizable_member_list(self._version("etcdserver", deadline)):
             return None
         try:
             response = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
@@ -380,10 +380,8 @@ def _decode_response(status: int, body: bytes) -> dict[str, Any]:
         raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
     if status == 200:
         return response
-    code, message = (
-        response.get("code"),
-        str(response.get("message") or response.get("error") or ""),
-    )
+    code = response.get("code")
+    message = str(response.get("message") or response.get("error") or "")
     if not isinstance(code, int) or not message:
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
         raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
@@ -406,7 +404,7 @@ def _build_health(response: dict[str, Any]) -> MemberHealth:
     # Numbers are strings, and the gateway leaves out what is zero, false or empty.
     errors = [str(error).strip() for error in response.get("errors", ())]
     alarm_matches = [alarm for error in errors if (alarm := _ALARM.search(error))]
-    alarms = {Alarm(_hex_id(alarm[1] or 0), alarm[2]) for alarm in alarm_matches}
+    alarms = {Alarm(_hex_id(alarm["member"] or 0), alarm["kind"]) for alarm in alarm_matches}
     leader = _int_field(response, "leader")
     return MemberHealth(
         cluster_id=_hex_id(header["cluster_id"]),

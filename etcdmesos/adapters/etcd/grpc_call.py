@@ -101,15 +101,13 @@ def connect(
     """Connect to an http, https or unix URL.  Raises BadUsage, StreamFailed and OSError."""
     if client_url.startswith(UNIX):
         return unix_socket(client_url, seconds)
-    address = host_and_port(client_url)
-    connection = socket.create_connection(address, seconds)
+    host, port = host_and_port(client_url)
+    connection = socket.create_connection((host, port), seconds)
     # Without this, a request after a TLS handshake waits 40 ms for an acknowledgement.
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return (
-        _start_tls(connection, address[0], tls_identity)
-        if client_url.startswith("https:")
-        else connection
-    )
+    if client_url.startswith("https:"):
+        return _start_tls(connection, host, tls_identity)
+    return connection
 
 
 def unix_socket(url: str, seconds: float) -> socket.socket:

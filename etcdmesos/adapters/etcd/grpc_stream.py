@@ -104,10 +104,9 @@ class _Reader:
     def wait(self, deadline: float | None) -> None:
         """Wait until the next read is due and the socket is readable.  Raises TimeoutError."""
         time.sleep(max(0.0, self._next_read_at - time.monotonic()))
-        remaining = None if deadline is None else deadline - time.monotonic()
-        if (remaining is not None and remaining <= 0) or not self._readable.poll(
-            remaining and remaining * 1000
-        ):
+        remaining_ms = None if deadline is None else (deadline - time.monotonic()) * 1000
+        has_expired = remaining_ms is not None and remaining_ms <= 0
+        if has_expired or not self._readable.poll(remaining_ms):
             raise TimeoutError
 
     def read(self, max_message_bytes: int) -> tuple[list[bytes], StreamFailed | None]:
@@ -162,7 +161,8 @@ class _Reader:
             if length_and_type & 0xFF == _DATA:
                 consumed_bytes += length
                 if flags & _PADDED and length:
-                    self._data += frames[start + 1 : end - frames[start]]
+                    padding_bytes = frames[start]
+                    self._data += frames[start + 1 : end - padding_bytes]
                 else:
                     self._data += frames[start:end]
                 if flags & _END_STREAM:
@@ -173,10 +173,11 @@ class _Reader:
         del frames[:offset]
         self._unsent += self._http2.data_to_send()
         # h2 has not seen the DATA frames, so reopen the connection's and the stream's window here.
-        for stream in (0, STREAM_ID) if consumed_bytes else ():
-            self._unsent += _FRAME.pack(
-                4 << 8 | _WINDOW_UPDATE, 0, stream
-            ) + consumed_bytes.to_bytes(4)
+        if consumed_bytes:
+            increment = consumed_bytes.to_bytes(4)
+            for stream in (0, STREAM_ID):
+                header = _FRAME.pack(len(increment) << 8 | _WINDOW_UPDATE, 0, stream)
+                self._unsent += header + increment
 
     def _handle_control_frame(self, frame: bytes) -> None:
         """Pass an HTTP/2 frame to the h2 library.  Raises StreamFailed if it ends the stream."""

@@ -80,9 +80,9 @@ class Hasher:
         )
         # After a compaction at revision 0, 3.5 returns that compaction's hash as the newest one.
         is_stale = not revision and (compacted, data_hash.value) == (_NEVER_COMPACTED, _EMPTY_HASH)
-        return (
-            self.hash_at(data_hash.revision) if is_stale and data_hash.revision > 1 else data_hash
-        )
+        if is_stale and data_hash.revision > 1:
+            return self.hash_at(data_hash.revision)
+        return data_hash
 
     def hash_at_revision_of(self, other: DataHash) -> DataHash:
         """Return the hash at the revision of `other`, after a short wait if this member lags."""
@@ -201,7 +201,7 @@ def hash_members(
 
     A position bounds a member's revision at one raft index.  A hash's scope is the range of
     revisions that it covers.  A member is skipped if hashing would block its writes for more than
-    `stall` seconds.
+    `stall`.
     """
     skipped: dict[str, str] = {}
     for name, member in members.items():
@@ -213,20 +213,19 @@ def hash_members(
     for _ in range(ROUNDS):
         hashes, failures = _hash_each_once(ready)
         compacted = {name: ready[name] for name, reason in failures.items() if is_compacted(reason)}
-        if not compacted and len({data_hash.scope for data_hash in hashes.values()}) <= 1:
+        scopes = {data_hash.scope for data_hash in hashes.values()}
+        if not compacted and len(scopes) <= 1:
             break
         # The first member picks the revision, so start with those that have compacted further; a
         # lagging member may never reach a revision that they still have.
         ready = compacted | ready
     # Hashes are comparable only within one scope, so look for a scope with two different hashes.
-    hashes_conflict = len(set(hashes.values())) > len(
-        {data_hash.scope for data_hash in hashes.values()}
-    )
+    hashes_conflict = len(set(hashes.values())) > len(scopes)
     if hashes_conflict and all(
         members[name].is_unreliable(data_hash) for name, data_hash in hashes.items()
     ):
         return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
-    comparable = not failures and len({data_hash.scope for data_hash in hashes.values()}) == 1
+    comparable = not failures and len(scopes) == 1
     return hashes, positions_of(ready, with_compacted=not comparable), {**skipped, **failures}
 
 

@@ -108,6 +108,7 @@ class KeyClient:
         """
         first = differences[0]
         is_single_key = len(differences) == 1
+        read_back = [{"request_range": {"key": _base64(first.key)}}] if is_single_key else []
         response = self._call_with_retries(
             "txn",
             {
@@ -121,9 +122,7 @@ class KeyClient:
                     for difference in differences
                 ],
                 "success": [_restore_operation(difference) for difference in differences],
-                "failure": [{"request_range": {"key": _base64(first.key)}}]
-                if is_single_key
-                else [],
+                "failure": read_back,
             },
         )
         if response.get("succeeded"):

@@ -83,8 +83,9 @@ class Watch:
         self._started = threading.Event()
         """The stream is established, or has failed."""
         self._ended = threading.Event()
-        self._stalled_at: tuple[int, float] | None = None
-        """The revision that the stream has stayed at while the member was ahead, and since when."""
+        self._stalled_revision: int | None = None
+        """The revision that the stream has stayed at while the member was ahead."""
+        self._stalled_since = 0.0
         self._closing = Cancellation()
         self._delivery_lock = threading.Lock()
         run = partial(self._run, cluster_id, user)
@@ -127,10 +128,11 @@ class Watch:
         last = self._last_revision
         now = time.monotonic()
         if revision <= last:
-            self._stalled_at = None
-        elif self._stalled_at is None or self._stalled_at[0] != last:
-            self._stalled_at = last, now
-        elif now - self._stalled_at[1] > STALL_SECONDS:
+            self._stalled_revision = None
+        elif self._stalled_revision != last:
+            self._stalled_revision = last
+            self._stalled_since = now
+        elif now - self._stalled_since > STALL_SECONDS:
             raise WatchFailed(
                 f"the member has not sent revision {last + 1} for {STALL_SECONDS:g} s"
             )

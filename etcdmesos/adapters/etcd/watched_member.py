@@ -65,8 +65,9 @@ class WatchedMember:
         If so, a call that succeeds without a token does not show that authentication is off.
         """
         self._closed = threading.Event()
-        self._cached_users: tuple[int, Users] | None = None
-        """The applied index just before the users were last read, and those users."""
+        self._cached_users: Users | None = None
+        self._cached_at_index = 0
+        """The applied index just before the users were last read."""
 
     def close(self) -> None:
         self._closed.set()
@@ -104,9 +105,10 @@ class WatchedMember:
         self._check_cluster_id(response)
         # Read the users again only if raft has advanced.  Compare the commit index, because etcd
         # replies to a client before it raises the applied index.
-        if self._cached_users is None or self._cached_users[0] != response.raftIndex:
-            self._cached_users = response.raftAppliedIndex, self._read_users(deadline)
-        return response.header.revision, self._cached_users[1]
+        if self._cached_users is None or self._cached_at_index != response.raftIndex:
+            self._cached_users = self._read_users(deadline)
+            self._cached_at_index = response.raftAppliedIndex
+        return response.header.revision, self._cached_users
 
     def _read_users(self, deadline: Deadline) -> Users:
         """Return the auth revision, and whether authentication is enabled (None if unknown)."""
@@ -114,15 +116,15 @@ class WatchedMember:
         revision = self._auth_revision(deadline)
         # An accepted call proves that authentication is off, unless our certificate names a user.
         if denied or not self._may_be_root:
-            return Users(revision, denied)
+            return Users(revision, enabled=denied)
         if not revision:
-            return Users(revision, None)
+            return Users(revision, enabled=None)
         # Only a trial login can tell now, and etcd logs its failure.  Disabling authentication
         # raises the auth revision, so one login per revision is enough.
         enabled = Users(revision, enabled=True)
-        if self._cached_users is not None and self._cached_users[1] == enabled:
+        if self._cached_users == enabled:
             return enabled
-        return Users(revision, self._auth_enabled_by_login(deadline))
+        return Users(revision, enabled=self._auth_enabled_by_login(deadline))
 
     def _auth_revision(self, deadline: Deadline) -> int:
         """Return the auth revision from /metrics, or 0 if it is unknown.

@@ -29,10 +29,10 @@ from etcdmesos.etcd.members import (
 )
 
 _METRIC = re.compile(
-    r'^(etcd_server_version\{server_version="(?P<version>[^"]*)"\}'
+    r'^(?P<name>etcd_server_version\{server_version="(?P<version>[^"]*)"\}'
     r"|etcd_server_proposals_applied_total|etcd_debugging_mvcc_current_revision"
     r"|etcd_debugging_mvcc_keys_total|etcd_disk_defrag_inflight|etcd_server_quota_backend_bytes"
-    r"|etcd_mvcc_db_total_size_in_bytes|etcd_mvcc_db_total_size_in_use_in_bytes) (\S+)$",
+    r"|etcd_mvcc_db_total_size_in_bytes|etcd_mvcc_db_total_size_in_use_in_bytes) (?P<value>\S+)$",
     re.MULTILINE,
 )
 
@@ -211,11 +211,8 @@ def read_fsyncs(
 
     Raises GatewayError.
     """
-    totals = dict(
-        _FSYNCS.findall(
-            send_request(client_url, "/metrics", deadline, tls_identity=tls_identity).body
-        )
-    )
+    response = send_request(client_url, "/metrics", deadline, tls_identity=tls_identity)
+    totals = dict(_FSYNCS.findall(response.body))
     if totals.keys() != {b"sum", b"count"}:
         raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
     return Fsyncs(count=int(float(totals[b"count"])), seconds=float(totals[b"sum"]))
@@ -229,6 +226,7 @@ def read_command_line_options(
     Raises GatewayError, and ValueError or KeyError if /debug/vars has no command line.
     """
     command_line = " ".join(_read_debug_vars(client_url, deadline, tls_identity)["cmdline"][1:])
+    # An option is --name, --name=value or --name value, with one dash or two.
     pairs = re.findall(r"(?:^|\s)--?([a-z][a-z0-9-]*)(?:[= ]([^\s-]\S*))?", command_line)
     return {name: value or "true" for name, value in pairs}
 
@@ -289,7 +287,7 @@ def _parse_metrics(text: bytes) -> tuple[Mapping[str, int], str]:
     """Return the values of the metrics that `_METRIC` selects, by name, and etcd's version."""
     matches = list(_METRIC.finditer(text.decode()))
     version = "".join(match["version"] or "" for match in matches)
-    return {match[1]: int(float(match[3])) for match in matches}, version
+    return {match["name"]: int(float(match["value"])) for match in matches}, version
 
 
 def _parse_member(entry: Mapping[str, Any]) -> ListedMember:

@@ -109,17 +109,14 @@ class Reader:
             own_number, kind, count, overflow = bbolt.PAGE.unpack_from(page)
             page_budget -= 1 + overflow
             valid_kind = kind == bbolt.IS_LEAF or (kind == bbolt.IS_BRANCH and count)
-            if (
-                own_number != number
-                or not valid_kind
-                or number + overflow >= pages
-                or page_budget < 0
-            ):
+            exceeds_file = number + overflow >= pages or page_budget < 0
+            if own_number != number or not valid_kind or exceeds_file:
                 raise bbolt.damaged_file_error(f"page {number} is invalid")
             if overflow:
                 page = self.read(number * page_size, (1 + overflow) * page_size)
             if kind == bbolt.IS_BRANCH:
-                stack += bbolt.children(page)[:: 1 if backwards else -1]
+                children = bbolt.children(page)
+                stack += children if backwards else children[::-1]  # the last is visited first
                 if len(stack) > bbolt.MAX_TREE_DEPTH * page_size // bbolt.BRANCH.size:
                     raise bbolt.damaged_file_error("its tree is too deep")
             elif count:

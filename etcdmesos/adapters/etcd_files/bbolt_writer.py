@@ -77,7 +77,7 @@ class Tree:
 
     def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
         """Append a leaf page copied from another bbolt file.  `first_name` is its first key."""
-        count = bbolt.PAGE.unpack_from(leaf)[2]
+        _, _, count, _ = bbolt.PAGE.unpack_from(leaf)
         page = self._writer.add_page(bbolt.IS_LEAF, count, leaf[bbolt.PAGE.size :])
         self._link(0, first_name, page)
 
@@ -104,16 +104,14 @@ class Tree:
         while len(self._levels[level]) > 1:
             self._write_branch(level, len(self._levels[level]))
             level += 1
-        return self._levels[level][0][1]
+        _, root_page = self._levels[level][0]
+        return root_page
 
     def _write_leaf(self, names_and_values: list[bytes]) -> None:
         """Write one leaf page from a flat list in which names and values alternate."""
         body = bbolt.leaf_body(names_and_values, self._flags)
-        self._link(
-            0,
-            names_and_values[0],
-            self._writer.add_page(bbolt.IS_LEAF, len(names_and_values) // 2, body),
-        )
+        page = self._writer.add_page(bbolt.IS_LEAF, len(names_and_values) // 2, body)
+        self._link(level=0, first_name=names_and_values[0], page=page)
 
     def _link(self, level: int, first_name: bytes, page: int) -> None:
         """Queue `page` for a parent, and write a branch once its `level` has enough pages."""
@@ -134,4 +132,5 @@ class Tree:
         children = self._levels[level][:count]
         del self._levels[level][:count]
         page = self._writer.add_page(bbolt.IS_BRANCH, count, bbolt.branch_body(children))
-        self._link(level + 1, children[0][0], page)
+        first_name, _ = children[0]
+        self._link(level + 1, first_name, page)

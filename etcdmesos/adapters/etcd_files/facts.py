@@ -26,8 +26,11 @@ def facts_in(reader: Reader) -> Facts:
     meta = dict(reader.entries(buckets.META))
     auth = dict(reader.entries(buckets.AUTH))
     compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)
-    last_leaf = next(reader.leaves(buckets.KEYS, backwards=True), None)
-    newest = buckets.revision_in(bbolt.first_and_last_name(last_leaf[1])[1]) if last_leaf else 0
+    newest = 0
+    if last_leaf := next(reader.leaves(buckets.KEYS, backwards=True), None):
+        _offset, page = last_leaf
+        _, last_name = bbolt.first_and_last_name(page)
+        newest = buckets.revision_in(last_name)
     users = Users(
         revision=max(1, int.from_bytes(auth.get(buckets.AUTH_REVISION, b"")[:8], "big")),
         enabled=auth.get(buckets.AUTH_ENABLED) == b"\1",

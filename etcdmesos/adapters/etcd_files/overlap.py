@@ -44,6 +44,7 @@ def after_overlap(
 
 def _changes_from(reader: Reader, first: int) -> Iterator[tuple[Change, ...]]:
     """Yield the changes of each revision, beginning with `first`."""
+    # A bbolt entry is (name, value, offset), and its name encodes the revision.
     start = buckets.first_name(first)
     leaves = (
         leaf

@@ -65,6 +65,7 @@ class Message:
 
 def encoded(fields: Mapping[int, int | bytes]) -> bytes:
     """Encode a message from its values by field number.  No value may be negative."""
+    # A tag is the field number, then three bits of wire type: 2 for bytes, and 0 for a number.
     return b"".join(
         _as_varint(field << 3 | 2) + _as_varint(len(value)) + value
         if isinstance(value, bytes)
@@ -75,11 +76,9 @@ def encoded(fields: Mapping[int, int | bytes]) -> bytes:
 
 def _as_varint(number: int) -> bytes:
     """Encode a protobuf varint: seven bits per byte, with the top bit set if more bytes follow."""
-    return (
-        bytes([number])
-        if number < 0x80
-        else bytes([number & 0x7F | 0x80]) + _as_varint(number >> 7)
-    )
+    if number < 0x80:
+        return bytes([number])
+    return bytes([number & 0x7F | 0x80]) + _as_varint(number >> 7)
 
 
 def varint(message: bytes | mmap, offset: int) -> tuple[int, int]:

@@ -97,7 +97,7 @@ def rewrite(
     `until`, if set, is the exact revision of the result.  `keep`, if set, is the last revision to
     take from `source`; later ones come from `revisions`.  `users_from` is another snapshot that
     supplies the users and roles.  The `emptied` bbolt buckets lose their entries.  A result above
-    `room` bytes is compacted, but may still be larger.  `verified` skips the files' hash check.
+    `room` is compacted, but may still be larger.  `verified` skips the files' hash check.
 
     `to` is replaced, is not synced to disk, and is removed after an error.  Raises NotReadable,
     Compacted, MissingRevision, OSError, and whatever `revisions` raises.
@@ -115,7 +115,8 @@ def rewrite(
             revision, size, guessed = _write_with_history(
                 file, database, users.reader, revisions, until, keep, emptied
             )
-            if compacted := 0 < room < size + HASH_BYTES:
+            compacted = 0 < room < size + HASH_BYTES
+            if compacted:
                 uncompacted = Reader(file.fileno())
                 file = stack.enter_context(_create_file(to))
                 size = _write_compacted(file, uncompacted, revision)
@@ -278,7 +279,9 @@ class _Leases:
                 self._add(lease, ttl)
         all_ttls_known = all(ttls.values())
         # Skip decoding the changes if no TTL is unknown, which is the usual case.
-        for _, entry in changes if self.keys_with_unknown_ttl or not all_ttls_known else ():
+        if all_ttls_known and not self.keys_with_unknown_ttl:
+            return
+        for _, entry in changes:
             key = key_in(entry)
             self.keys_with_unknown_ttl.pop(hash(key), None)
             if not all_ttls_known and ttls.get(lease := entry_in(entry).lease) == 0:

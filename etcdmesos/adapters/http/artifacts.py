@@ -287,10 +287,11 @@ class Relay:
         with self._lock:
             download = self._download
         requested_key = str(request.path_params["key"]).encode()
-        key_matches = download is not None and hmac.compare_digest(
-            requested_key, download.key.encode()
-        )
-        if download is None or not key_matches or time.monotonic() > download.until:
+        if (
+            download is None
+            or not hmac.compare_digest(requested_key, download.key.encode())
+            or time.monotonic() > download.until
+        ):
             return PlainTextResponse("there is no such backup\n", status_code=404)
         cleanup = contextlib.ExitStack()
         try:

@@ -290,9 +290,8 @@ class _Deadline:
         """Return the end of an error message, which says whether `idle` or `total` expired."""
         if time.monotonic() < self._until:
             return f": no data was transferred for {self._limits.idle:g} s"
-        return (
-            f" within {self._limits.reported_total or max(0.1, round(self._limits.total, 1)):g} s"
-        )
+        seconds = self._limits.reported_total or max(0.1, round(self._limits.total, 1))
+        return f" within {seconds:g} s"
 
 
 class _TimedSocket(io.RawIOBase):
@@ -431,17 +430,16 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
         raise NotConnected(f"the host name {host!r:.100} is not known") from error
     # This placeholder is never raised, because a resolved name has at least one address.
     failure = OSError()
-    for untried, (family, kind, protocol, _, address) in zip(
-        range(len(addresses), 0, -1), addresses, strict=True
-    ):
+    for index, (family, kind, protocol, _, address) in enumerate(addresses):
+        untried = len(addresses) - index
         with socket.socket(family, kind, protocol) as connection:
             with deadline.cancellation.watching(connection):
                 try:
                     timeout = deadline.next_timeout()
                     # Leave time for the remaining addresses.  The last one gets all of it.
-                    connection.settimeout(
-                        timeout if untried == 1 else min(timeout / untried, _PER_ADDRESS_SECONDS)
-                    )
+                    if untried > 1:
+                        timeout = min(timeout / untried, _PER_ADDRESS_SECONDS)
+                    connection.settimeout(timeout)
                     connection.connect(address)
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     enable_keepalive(connection)

@@ -43,7 +43,7 @@ def addresses(host: str, port: int) -> AddressInfos:
     cached = _cached_addresses.get(server)
     last_working = _last_working_address.get(server)
     resolved = _look_up(server) if cached is None else _refresh_or_use_cached(server, cached)
-    routable = [info for info in resolved if _has_route(info[0], info[-1])]
+    routable = [info for info in resolved if _has_route(family=info[0], address=info[-1])]
     return sorted(routable or resolved, key=lambda info: info[-1] != last_working)
 
 

@@ -13,9 +13,10 @@ from etcdmesos.errors import BadUsage
 def listen_ip_address(host: str) -> str:
     """Return the IP address that `listen` binds for `host`, or "" if it cannot be resolved."""
     try:
-        return _resolve_listen_address(host, 0)[1][0]
+        _family, (ip, _port) = _resolve_listen_address(host, 0)
     except (socket.gaierror, UnicodeError):
         return ""
+    return ip
 
 
 def _resolve_listen_address(host: str, port: int) -> tuple[int, tuple[str, int]]:

@@ -297,12 +297,10 @@ class Snapshots:
         """
         source = command.source
         local_source = source_at(file)
-        if (
-            local_source is None
-            or not command.with_log
-            or (source.at is None and not local_source.newest)
-        ):
+        if local_source is None or not command.with_log:
             return None
+        if source.at is None and not local_source.newest:
+            return None  # a named backup without a point in time is restored as it is
         repository = BackupRepository(
             DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys
         )

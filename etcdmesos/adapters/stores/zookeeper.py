@@ -162,13 +162,11 @@ class ZooKeeperStore:
             elif id_changed:
                 transaction.create(self._framework_id_path, framework_id, acl=acl)
 
-        # For a new record, skip the result of `create`, so that the new stat comes first.
-        results = (
-            self._commit(write)[1:]
-            if expected is None
-            else self._commit_if_unchanged(expected, write)
-        )
-        self._last_valid = self._last_seen = results[0]
+        if expected is None:
+            _created_path, new_stat, *_ = self._commit(write)
+        else:
+            new_stat, *_ = self._commit_if_unchanged(expected, write)
+        self._last_valid = self._last_seen = new_stat
         self._saved_framework_id = record.framework_id
 
     def try_writing(self) -> None:
@@ -335,10 +333,8 @@ class ZooKeeperStore:
         try:
             results: list[Any] = self._session.ask(request)
             for result in results:
-                # These two only say that another operation of the transaction failed.
-                if isinstance(result, Exception) and not isinstance(
-                    result, RolledBackError | RuntimeInconsistency
-                ):
+                other_operation_failed = isinstance(result, RolledBackError | RuntimeInconsistency)
+                if isinstance(result, Exception) and not other_operation_failed:
                     raise result
         except AnswerLost as error:
             raise SaveUnknown(

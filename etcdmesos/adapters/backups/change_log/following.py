@@ -78,8 +78,8 @@ class ChangeRecorder:
         self._clock = clock or LogClock()
         self._tail_bytes = tail_bytes
         self._tail: Tail | None = None
-        self._watch: tuple[str, MemberWatch] | None = None
-        """The URL of the watched member, and the watch."""
+        self._watch: MemberWatch | None = None
+        self._watched_url = ""
         self._log: ChangeLog | None = None
         self._open_backup: Manifest | None = None
         self._public_keys: tuple[str, ...] = ()
@@ -124,19 +124,19 @@ class ChangeRecorder:
     def stop_watch(self) -> None:
         watch, self._watch = self._watch, None
         if watch is not None:
-            watch[1].close()
+            watch.close()
 
     def _read(self, command: ReadChanges) -> Event:
         """Watch the command's member, poll its revision, and report the revisions in memory."""
         tail = self._tail_for(command)
         cluster_id = command.cluster_id
-        if self._watch is None or self._watch[0] != command.client_url:
+        if self._watch is None or self._watched_url != command.client_url:
             self.stop_watch()
-            watch = self._start_watch(command, tail.state().last, tail.add, tail.ttls)
-            self._watch = command.client_url, watch
+            self._watch = self._start_watch(command, tail.state().last, tail.add, tail.ttls)
+            self._watched_url = command.client_url
         asked_at = self._clock.now()
         try:
-            revision, users = self._watch[1].look()
+            revision, users = self._watch.look()
         except EtcdMesosError as error:
             self.stop_watch()
             if isinstance(error, RevisionCompacted):
@@ -176,9 +176,8 @@ class ChangeRecorder:
             # revisions of the others are read from etcd again.
             same_keys = key_fault(previous, command.public_keys, None) is None
             written = self._written if self._public_keys == command.public_keys else set()
-            for extent in (
-                previous_extents if same_keys else sorted(written.intersection(previous_extents))
-            ):
+            copyable = previous_extents if same_keys else sorted(written & set(previous_extents))
+            for extent in copyable:
                 if extent.last > reached and extent not in present:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, previous.name, base.name)

@@ -58,7 +58,7 @@ class ChangeLogPort(Port):
     knows_secrets = True
 
     def __init__(self, post: Post[Event], following: ChangeRecorder) -> None:
-        """Run the recorder `following` on two threads, so uploads never delay the etcd watch."""
+        """Run the recorder on two threads, so uploads never delay the etcd watch."""
         watch = OrderedWorker("watch")
         super().__init__(
             post, OrderedWorker("change-log"), {ReadChanges: watch, DiscardChanges: watch}

@@ -37,16 +37,16 @@ class LogClock:
         with self._lock:
             before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
             steady = after + self._offset
-            if (
-                after - before > TOLERANCE_SECONDS / 10
-            ):  # the thread was paused between the readings
+            thread_was_paused = after - before > TOLERANCE_SECONDS / 10
+            if thread_was_paused:
                 return steady
-            if abs(wall - steady) <= TOLERANCE_SECONDS:
+            jump = wall - steady
+            if abs(jump) <= TOLERANCE_SECONDS:
                 self._offset = wall - after
                 self.step = None
                 return wall
-            if self.step is None or abs(wall - steady - self.step.seconds) > TOLERANCE_SECONDS:
-                self.step = ClockStep(self.step.since if self.step else steady, wall - steady)
+            if self.step is None or abs(jump - self.step.seconds) > TOLERANCE_SECONDS:
+                self.step = ClockStep(self.step.since if self.step else steady, jump)
             return steady
 
     def follow_step(self, *, backwards: bool) -> float:
@@ -57,11 +57,9 @@ class LogClock:
         now = self.now()
         with self._lock:
             step = self.step
-            if (
-                step is None
-                or now < step.since + SETTLE_SECONDS
-                or (step.seconds < 0 and not backwards)
-            ):
+            if step is None or now < step.since + SETTLE_SECONDS:
+                return 0.0
+            if step.seconds < 0 and not backwards:
                 return 0.0
             self._offset = self._offset + step.seconds
             self.step = None

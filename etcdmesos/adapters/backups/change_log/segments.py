@@ -70,9 +70,11 @@ class ChangeLog:
         The same cluster means the same framework ID (origin) and generation.  A folder has the name
         of its backup, which may have been deleted.
         """
+        if not backups:
+            return []
+        first = backups[0]
         later = {
             folder
-            for first in backups[:1]
             for folder in self.folders()
             if (origin_in(folder), generation_in(folder))
             == (origin_in(first), generation_in(first))
@@ -94,7 +96,8 @@ class ChangeLog:
         """Store `segment`, encrypted for `recipients` if there are any, and verify it."""
         content = encode(segment)
         if recipients:
-            content = b"".join(age.encrypt([content], len(content), recipients)[1])
+            _size, blocks = age.encrypt([content], len(content), recipients)
+            content = b"".join(blocks)
         self._write_verified(backup, segment.extent, content)
 
     def copy(self, extent: Extent, source: str, to: str) -> None:
@@ -126,12 +129,11 @@ class ChangeLog:
 
         etcd can hash its compacted revision only while that is also its newest.
         """
-        names = filter(
-            None, map(_HASH_FILE_NAME.fullmatch, self._target.below(backup + LOG_SUFFIX).files())
-        )
+        files = self._target.below(backup + LOG_SUFFIX).files()
+        matches = filter(None, map(_HASH_FILE_NAME.fullmatch, files))
         usable = (
             DataHash(revision=hashed, compact_revision=compacted, value=value)
-            for hashed, compacted, value in (map(int, name.groups()) for name in names)
+            for hashed, compacted, value in (map(int, match.groups()) for match in matches)
             if hashed == revision or compacted < hashed < revision
         )
         return max(usable, default=None)
@@ -152,9 +154,8 @@ class ChangeLog:
     def _read_raw(self, backup: str, extent: Extent) -> bytes:
         """Download a segment without decrypting it.  Stop once it exceeds MAX_SEGMENT_BYTES."""
         content = bytearray()
-        with self._target.below(backup + LOG_SUFFIX).read(
-            extent.file, seconds=READ_SECONDS
-        ) as blocks:
+        folder = self._target.below(backup + LOG_SUFFIX)
+        with folder.read(extent.file, seconds=READ_SECONDS) as blocks:
             for block in blocks:
                 content += block
                 if len(content) > MAX_SEGMENT_BYTES:

@@ -89,7 +89,7 @@ class Tail:
     def _add_ttls(self, ttls: Sequence[Ttl]) -> None:
         """Attach lease TTLs, which are looked up later, to the buffered revisions that use them."""
         with self._lock:
-            # Revisions up to `_offered` may be uploaded already: the next segment gets their TTLs.
+            # If a revision may be uploaded already, the next segment gets its TTLs.
             self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._offered)
             for number, seconds in ttls_by_revision(ttls).items():
                 if (index := number - self._after - 1) >= 0:
@@ -105,8 +105,10 @@ class Tail:
             self._stored, self._stored_until = oldest.number, oldest.at
             self._unstored_bytes -= size
         self._users = list(self._users_between(self._since, float("inf")))
-        if self._unwatched and self._unwatched[0][1] <= self._since:
-            self._unwatched.popleft()
+        if self._unwatched:
+            _, period_end = self._unwatched[0]
+            if period_end <= self._since:
+                self._unwatched.popleft()
 
     def confirm(self, revision: int, users: Users, at: float) -> None:
         """Record the revision and the etcd users that a member reported when polled at `at`.
@@ -155,11 +157,11 @@ class Tail:
                     break
                 taken.append(revision)
                 size += revision.size
-            self._offered = max(self._offered, self._stored + len(taken))
-            complete = self._stored + len(taken) == self._last
-            until = max(
-                self._until if complete else taken[-1].at, self._stored_until + _TICK_SECONDS
-            )
+            last_taken = self._stored + len(taken)
+            self._offered = max(self._offered, last_taken)
+            complete = last_taken == self._last
+            until = self._until if complete else taken[-1].at
+            until = max(until, self._stored_until + _TICK_SECONDS)
             return self._segment(
                 taken, self._stored, self._stored_until, until, closed and complete
             )
@@ -190,7 +192,9 @@ class Tail:
     def as_segment(self) -> Segment:
         """Return all revisions in memory, stored or not, as one segment."""
         with self._lock:
-            return self._segment(self._revisions, self._after, self._since, self._until, False)
+            return self._segment(
+                self._revisions, self._after, self._since, self._until, closed=False
+            )
 
     def _segment(
         self, revisions: Sequence[Revision], after: int, since: float, until: float, closed: bool
@@ -208,7 +212,7 @@ class Tail:
             extent=extent,
             revisions=tuple(revisions),
             users=self._users_between(since, until),
-            unwatched=tuple(period for period in self._unwatched if since < period[1] <= until),
+            unwatched=tuple((start, end) for start, end in self._unwatched if since < end <= until),
             late_ttls=tuple(self._late_ttls),
             awaits_ttls=self.ttls.oldest(),
             clock_step=self._clock.step,
@@ -216,5 +220,6 @@ class Tail:
 
     def _users_between(self, since: float, until: float) -> tuple[tuple[float, Users], ...]:
         """Return the timestamped state of the users at `since`, and its changes up to `until`."""
-        before = [entry for entry in self._users if entry[0] <= since]
-        return (*before[-1:], *(entry for entry in self._users if since < entry[0] <= until))
+        before = [(at, users) for at, users in self._users if at <= since]
+        during = [(at, users) for at, users in self._users if since < at <= until]
+        return (*before[-1:], *during)

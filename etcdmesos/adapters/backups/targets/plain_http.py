@@ -161,7 +161,8 @@ class HttpTarget:
         with _FOLDERS_LOCK:
             names = set(self.folders())
             if (folder in names) != exists:
-                self.below(_FOLDERS)._write_index(tuple(names ^ {folder}))
+                updated = names | {folder} if exists else names - {folder}
+                self.below(_FOLDERS)._write_index(tuple(updated))
 
     def _recently_written(self) -> set[str]:
         """Return the files that this scheduler has recently written to this subfolder."""
@@ -170,9 +171,9 @@ class HttpTarget:
     def _forget_recent(self, *files: str) -> None:
         """Remove `files` from the recently written ones, so that they are not indexed again."""
         with self._index_lock:
-            for entry in tuple(self._recent):
-                if entry[0] == self._prefix and entry[1] in files:
-                    self._recent.remove(entry)
+            for prefix, file in tuple(self._recent):
+                if prefix == self._prefix and file in files:
+                    self._recent.remove((prefix, file))
 
     def _exists(self, file: str) -> bool:
         with contextlib.suppress(NotThere), self.read(file, seconds=SHORT_LIMITS.total):

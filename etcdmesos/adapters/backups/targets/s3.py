@@ -384,7 +384,8 @@ class S3Target:
         """
         for name in sorted(self._list_names(), reverse=True):
             snapshot_file = name.removesuffix(_UPLOAD_ID_SUFFIX)
-            if snapshot_file != name and origin_in(_stem(snapshot_file)) == origin_in(_stem(file)):
+            holds_upload_id = snapshot_file != name
+            if holds_upload_id and origin_in(_stem(snapshot_file)) == origin_in(_stem(file)):
                 with self.read(name, seconds=SHORT_LIMITS.total) as blocks:
                     upload_id = b"".join(blocks).decode(errors="replace")
                 self._abort(snapshot_file, upload_id)
@@ -458,9 +459,8 @@ class S3Target:
                 content = response.body(MAX_RESPONSE_BYTES)
             # S3 may send the status 200 before it knows the outcome.
             if b"<Error" in content and (reason := s3_error(content)):
-                raise (TargetBusy if is_retryable(200, reason) else TargetFailed)(
-                    f"{action}: refused ({reason})"
-                )
+                error_type = TargetBusy if is_retryable(200, reason) else TargetFailed
+                raise error_type(f"{action}: refused ({reason})")
             return content
 
         return with_retries(attempt, limits)

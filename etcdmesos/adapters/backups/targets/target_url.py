@@ -103,9 +103,8 @@ def _split_namenodes(text: str) -> tuple[str, list[str]]:
     first, *others = authority.split(",")
     if scheme != "hdfs" or not others:
         return text, []
-    return f"{scheme}{separator}{first}{slash}{path}", [
-        TargetUrl.parse(f"hdfs://{namenode.strip()}").host for namenode in others
-    ]
+    other_hosts = [TargetUrl.parse(f"hdfs://{namenode.strip()}").host for namenode in others]
+    return f"{scheme}{separator}{first}{slash}{path}", other_hosts
 
 
 @frozen(kw_only=True)

@@ -157,8 +157,10 @@ class WebHdfsTarget:
         with _translate_parse_errors(_LISTING):
             page = json.loads(body)["DirectoryListing"]
             entries = list(map(_entry, page["partialListing"]["FileStatuses"]["FileStatus"]))
-            more = page["remainingEntries"]
-            return entries, {**query, "startAfter": entries[-1][0]} if more else None
+            if not page["remainingEntries"]:
+                return entries, None
+            last_name, _ = entries[-1]
+            return entries, {**query, "startAfter": last_name}
 
     def _list_unpaged(self, limits: Limits) -> tuple[Entry, ...]:
         """List this folder with a single LISTSTATUS request."""
@@ -167,6 +169,7 @@ class WebHdfsTarget:
         statuses_path = "FileStatuses", "FileStatus"
 
         def collect_entry(path: tuple[str | int, ...], piece: Any) -> None:
+            """Keep the JSON value `piece` if its `path` shows that it is a FileStatus."""
             if path[:2] == statuses_path:
                 entries.append(_entry(piece))
 
@@ -294,6 +297,7 @@ class WebHdfsTarget:
         """Return the URL to which a new file is sent, after creating its folders."""
 
         def locate(exclusions: Query) -> str:
+            """Ask the NameNode to create the file, and return the DataNode URL for its data."""
             query = {"op": "CREATE", "overwrite": "true", "permission": _FILE_MODE, **exclusions}
             with self._ask_namenode("PUT", file, action, (307,), limits, **query) as response:
                 return _redirect_url(response, action)
